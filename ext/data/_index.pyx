@@ -8,15 +8,19 @@ whose fields begin with `prefix` lie between `prefix` and `prefix + b"\\xff"`.
 """
 
 cimport cython
+from cpython.bytearray cimport PyByteArray_Resize
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.datetime cimport timedelta_days, timedelta_microseconds, timedelta_seconds
 from cpython.unicode cimport PyUnicode_AsEncodedString, PyUnicode_DecodeUTF8
 from libc.math cimport INFINITY, fabs
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy
 
-from datetime import date, time, timedelta
 import decimal
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Context, Decimal
+from enum import Enum
+from uuid import UUID
 
 cdef enum:
     NONE = 0x08
@@ -31,6 +35,7 @@ cdef enum:
 
 cdef object subtract = Context(prec=decimal.MAX_PREC).subtract
 cdef object MICROSECOND = timedelta.resolution
+cdef object NAIVE_EPOCH = datetime(1970, 1, 1), EPOCH = NAIVE_EPOCH.replace(tzinfo=timezone.utc)
 cdef bytes INVERTED = bytes(range(255, -1, -1))
 
 
@@ -75,14 +80,35 @@ cdef bytes bytes_key(unsigned char kind, bytes data):
     return key
 
 
+cpdef comparable(value):
+    """Enums are ordered by value. Times without a zone count as UTC, so that all compare."""
+    if type(value) is int:
+        return value
+    if isinstance(value, datetime):
+        return value - (NAIVE_EPOCH if value.tzinfo is None else EPOCH)
+    if isinstance(value, UUID):
+        return value.int
+    if isinstance(value, time):
+        return value.replace(tzinfo=timezone(value.utcoffset() or timedelta()))
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, bytearray):
+        return bytes(value)
+    if isinstance(value, tuple):  # a key of the table
+        return tuple([comparable(part) for part in value])
+    return value if value == value else None
+
+
 cpdef bytes sort_key(value):
     """The sort key of a value or a tuple of them. Raises TypeError for a type without an order."""
+    cdef long long seconds
     if type(value) is int or isinstance(value, (int, float)):
         return number_key(NUMBER, value)
     if isinstance(value, str):
         return bytes_key(TEXT, PyUnicode_AsEncodedString(value, "utf-8", "surrogatepass"))
     if isinstance(value, timedelta):
-        return number_key(DURATION, value // MICROSECOND)
+        seconds = timedelta_days(value) * 86400LL + timedelta_seconds(value)
+        return number_key(DURATION, <object>seconds * 1000000 + timedelta_microseconds(value))
     if isinstance(value, Decimal):
         return number_key(NUMBER, value)
     if isinstance(value, bytes):
@@ -130,7 +156,7 @@ cpdef follow(value, tuple path):
     return value
 
 
-def fields_key(list columns not None, item, element, /):
+cpdef bytes fields_key(list columns, item, element):
     """The sort keys of an item's fields, or None if one has no place in the order.
 
     A column is `(path, is_in_element, comparable, kinds)`. `comparable` converts values whose
@@ -148,6 +174,17 @@ def fields_key(list columns not None, item, element, /):
     return key
 
 
+cpdef list prefixes(list columns, tuple list_path, item):
+    """The sort keys of an item's fields: one, or one for each element of the list at a path."""
+    if item is None:
+        return []
+    if list_path is None:
+        key = fields_key(columns, item, None)
+        return [] if key is None else [key]
+    elements = follow(item, list_path) or ()
+    return [*filter(None, {fields_key(columns, item, element) for element in elements})]
+
+
 cdef inline uint32_t size_at(const char *at) noexcept:
     cdef uint32_t size
     memcpy(&size, at, 4)
@@ -161,6 +198,14 @@ cdef inline int compare(const char *at, bytes entry) noexcept:
     return order or (size > other) - (size < other)
 
 
+cdef append(bytearray page, bytes entry):
+    cdef uint32_t length = len(entry)
+    cdef Py_ssize_t size = len(page)
+    PyByteArray_Resize(page, size + 4 + length)
+    memcpy(<char *>page + size, &length, 4)
+    memcpy(<char *>page + size + 4, <char *>entry, length)
+
+
 cdef struct Place:  # of the first entry that is not below a given one; it may be a page's end
     Py_ssize_t page, offset, number
     bint is_equal
@@ -171,21 +216,25 @@ cdef class SortedEntries:
     """A sorted set. A page is a bytes object, in which each entry follows its length."""
 
     cdef list pages, counts
+    cdef list deferred  # for each page, the entries that `merge` has yet to sort in
     cdef readonly Py_ssize_t size
 
     def __init__(self):
         self.pages, self.counts = [b""], [0]  # only a sole page is ever empty
 
-    cdef Place find(self, bytes entry) noexcept:
-        cdef Place place = Place(0, 0, 0, False)
-        cdef Py_ssize_t high = len(self.pages), middle
-        cdef int order
-        while high - place.page > 1:
-            middle = (place.page + high) // 2
+    cdef Py_ssize_t page_of(self, bytes entry) noexcept:
+        cdef Py_ssize_t low = 0, high = len(self.pages), middle
+        while high - low > 1:
+            middle = (low + high) // 2
             if compare(PyBytes_AS_STRING(self.pages[middle]), entry) > 0:
                 high = middle
             else:
-                place.page = middle
+                low = middle
+        return low
+
+    cdef Place find(self, bytes entry) noexcept:
+        cdef Place place = Place(self.page_of(entry), 0, 0, False)
+        cdef int order
         cdef bytes page = self.pages[place.page]
         cdef const char *start = PyBytes_AS_STRING(page)
         while place.offset < PyBytes_GET_SIZE(page):
@@ -200,8 +249,35 @@ cdef class SortedEntries:
     def __contains__(self, bytes entry not None):
         return self.find(entry).is_equal
 
-    def add(self, bytes entry not None, /):
+    def defer(self):
+        """Only collect the entries that are added, which must be new, until `merge` is done."""
+        self.deferred = [bytearray() for _ in self.pages]
+
+    def merge(self):
+        """Sort the deferred entries of one page in. Returns whether more are left."""
+        cdef Py_ssize_t number = len(self.deferred) - 1, at = 0
+        cdef bytes data = self.pages[number] + self.deferred.pop(), entry
+        cdef list entries = [], pages = [bytearray()], counts = [0]
+        while at < len(data):
+            entries.append(data[at + 4 : at + 4 + size_at(<char *>data + at)])
+            at += 4 + size_at(<char *>data + at)
+        entries.sort()
+        at = 0
+        for entry in entries:
+            if counts[at] and len(pages[at]) + 4 + len(entry) > PAGE_BYTES:
+                pages.append(bytearray())
+                counts.append(0)
+                at += 1
+            append(pages[at], entry)
+            counts[at] += 1
+        self.size += len(entries) - self.counts[number]
+        self.pages[number : number + 1], self.counts[number : number + 1] = map(bytes, pages), counts
+        return number > 0
+
+    cpdef add(self, bytes entry):
         """Add an entry, unless it is there."""
+        if self.deferred:
+            return append(self.deferred[self.page_of(entry)], entry)
         cdef Place place = self.find(entry)
         if place.is_equal:
             return
@@ -239,6 +315,15 @@ cdef class SortedEntries:
         else:
             del self.pages[place.page], self.counts[place.page]
         self.size -= 1
+
+    def replace(self, list columns, tuple list_path, before, after, bytes end not None, /):
+        """Follow an item from one value to another; see `prefixes`. None stands for no value."""
+        gone, added = prefixes(columns, list_path, before), prefixes(columns, list_path, after)
+        if gone != added:
+            for prefix in gone:
+                self.discard(prefix + end)
+            for prefix in added:
+                self.add(<bytes>prefix + end)
 
     def count(self, bytes first not None, bytes end not None, /):
         """How many entries lie from `first` up to, but not including, `end`."""

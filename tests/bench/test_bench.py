@@ -66,3 +66,11 @@ def test_ctrl_c_stops_the_servers_and_prints_a_report(tmp_path: Path) -> None:
     assert "interrupted" in output
     assert len(nodes) == 4 and not any(map(alive, nodes))
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.long
+def test_the_ledger_keeps_its_books_on_every_side() -> None:
+    words = [sys.executable, "-m", "tests.bench.ledger", "--rounds", "1", "--seconds", "0.1"]
+    done = subprocess.run(words, capture_output=True, text=True, timeout=240, cwd=ROOT)
+    assert done.returncode == 0, done.stderr
+    assert "| 1 node | SQLite | 3 nodes |" in done.stdout and "statement, 64 tasks" in done.stdout

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.timer_holds import ALL, hold_name, holds_of
 from pyraft_fast.errors import CommandError, Unavailable
-from pyraft_fast.machines._indexes.entries import EPOCH
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
@@ -30,6 +29,7 @@ if TYPE_CHECKING:
 else:
     M = TypeVar("M")
 
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MILLISECOND: Final = timedelta(milliseconds=1)
 RETRY_SECONDS_MAX: Final = 600
 PAGE_TIMERS: Final = 100

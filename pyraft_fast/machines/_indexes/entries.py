@@ -5,16 +5,15 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Iterator
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import date, time, timedelta
 from decimal import Decimal
-from enum import Enum
+from functools import partial
 from typing import Any, Final
-from uuid import UUID
 
 import msgspec
 from msgspec import inspect as kinds
 
-from pyraft_fast._native._index import fields_key, follow, sort_key
+from pyraft_fast._native._index import comparable, fields_key, follow, prefixes, sort_key
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.codecs import (
     ANSWER,
@@ -38,8 +37,6 @@ EXAMPLES: Final[dict[type, Any]] = {
     **dict.fromkeys((kinds.BytesType, kinds.ByteArrayType), b""),
     kinds.DateType: date.min, kinds.TimeType: time.min,
 }  # fmt: skip
-NAIVE_EPOCH: Final = datetime(1970, 1, 1)
-EPOCH: Final = NAIVE_EPOCH.replace(tzinfo=timezone.utc)
 
 
 class Column:
@@ -61,11 +58,12 @@ class Column:
         is_number = self._foreign is not None and _is_integer(self._foreign)
         self.example = 0 if is_number else EXAMPLES.get(kind, "")  # of a comparable value
         self.kept = ORDERED if self._foreign is None else frozenset()  # need no conversion
+        # Gives a value in a type that has a sort key, or None if it has no place in the order.
+        self.comparable = comparable if self._foreign is None else self._comparable
 
-    def comparable(self, value: Any) -> Any:
-        """A value in a type that has a sort key, or None if it has no place in the order."""
+    def _comparable(self, value: Any) -> Any:
         if self._foreign is None or value is None:
-            return comparable(value)
+            return None
         if _is_integer(self._foreign):
             return int(value)
         data = self._foreign.lower(value, ANSWER)  # pydantic's types are ordered by their text
@@ -100,21 +98,6 @@ def _kinds(codec: Codec) -> Iterator[type]:
             yield from (type(member.value) for member in info.cls)
         elif not isinstance(info, kinds.NoneType):
             yield int if isinstance(info, NUMBERS) else type(info)
-
-
-def comparable(value: Any) -> Any:
-    """Enums are ordered by value. Times without a zone count as UTC, so that all compare."""
-    if isinstance(value, datetime):
-        return value - (NAIVE_EPOCH if value.tzinfo is None else EPOCH)
-    if isinstance(value, time):
-        return value.replace(tzinfo=timezone(value.utcoffset() or timedelta()))
-    if isinstance(value, Enum | UUID):
-        return value.value if isinstance(value, Enum) else value.int
-    if isinstance(value, bytearray):
-        return bytes(value)
-    if isinstance(value, tuple):  # a key of the table
-        return tuple(map(comparable, value))
-    return value if value == value else None
 
 
 class Projected(Codec):
@@ -159,34 +142,27 @@ class Layout:
         if len(many) > 1:
             raise TypeError("an index can cover the elements of only one list")
         self._kinds = bytes(sort_key(column.example)[0] for column in self.columns)
-        self._list_path = many[0].path[: many[0].split] if many else None
-        self._steps = [
+        self.list_path = many[0].path[: many[0].split] if many else None
+        self.steps = [
             (column.path[column.split :], column in many, column.comparable, column.kept)
             for column in self.columns
         ]
-
-    def prefixes(self, value: Any) -> list[bytes]:
-        """The sort keys of an item's fields: one for each of its entries."""
-        if self._list_path is None:
-            key = fields_key(self._steps, value, None)
-            return [] if key is None else [key]
-        elements = follow(value, self._list_path) or ()
-        return [*filter(None, {fields_key(self._steps, value, element) for element in elements})]
+        self.prefixes = partial(prefixes, self.steps, self.list_path)
 
     def fields_in(self, entry: bytes, value: Any) -> list[Any]:
         """The comparable fields of the entry that an item has."""
-        for element in [None] if self._list_path is None else follow(value, self._list_path):
-            if entry.startswith(fields_key(self._steps, value, element) or TOP):
+        for element in [None] if self.list_path is None else follow(value, self.list_path):
+            if entry.startswith(fields_key(self.steps, value, element) or TOP):
                 break
         return [
             convert(follow(element if is_in_element else value, path))
-            for path, is_in_element, convert, _ in self._steps
+            for path, is_in_element, convert, _ in self.steps
         ]
 
     def bound(self, given: Any) -> bytes | None:
         """The sort keys of a caller's bound, up to its first None. None if it has other types."""
         prefix, parts = b"", given if isinstance(given, tuple) else (given,)
-        for part, (_, _, convert, kept), kind in zip(parts, self._steps, self._kinds):  # noqa: B905
+        for part, (_, _, convert, kept), kind in zip(parts, self.steps, self._kinds):  # noqa: B905
             if part is None:
                 break
             if part != part:

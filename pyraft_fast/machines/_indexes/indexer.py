@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from pyraft_fast._native._index import SortedEntries, entry_end, name_in, sort_key
+from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
 from pyraft_fast.errors import Duplicate
-from pyraft_fast.machines._indexes.entries import TOP, Layout, comparable, projection
+from pyraft_fast.machines._indexes.entries import TOP, Layout, projection
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import View
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.value_type import noting
 
 PAGE_ENTRIES: Final = 64  # taken at a time, where some may be filtered out
+SAMPLE_STRIDE: Final = 64
 
 
 class Entries:
@@ -37,7 +38,7 @@ class Indexer(View):
     def __init__(self, table: StoredDict) -> None:
         super().__init__(table)
         self.orders: list[Entries] = []
-        self.sorts_keys = not table.has_texts  # so that 9 comes before 10
+        self.key_of = None if table.has_texts else table.names.key  # so that 9 comes before 10
         self._reader: Any = None  # of the indexed fields
         self._notes = noting()
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
@@ -55,11 +56,22 @@ class Indexer(View):
             order.sorted = SortedEntries()
         self._indexed, self._incomplete = {}, {}
 
+    def _build(self, names: list[str]) -> Iterator[None]:
+        """A sample sort: the pages of a sample are the buckets, and each is sorted by itself."""
+        yield from super()._build(names[::SAMPLE_STRIDE])
+        del names[::SAMPLE_STRIDE]
+        for order in self.orders:
+            order.sorted.defer()
+        yield from super()._build(names)
+        for order in self.orders:
+            while order.sorted.merge():
+                yield
+
     def end_of(self, name: str) -> bytes:
         """The part of an item's entries that follows its fields."""
         try:
-            key = self.table.key_of(name) if self.sorts_keys else ()
-            return entry_end(sort_key(key if type(key) is int else comparable(key)), name)
+            key = b"" if self.key_of is None else sort_key(comparable(self.key_of(name)))
+            return entry_end(key, name)
         except (TypeError, ValueError):  # such keys have no order but that of their text
             return entry_end(b"", name)
 
@@ -91,29 +103,23 @@ class Indexer(View):
         ]
 
     def _refresh(self, names: Iterable[str]) -> None:
-        indexed, raw = self._indexed, self.table.raw
+        indexed, raw, notes = self._indexed, self.table.raw, self._notes
         for name in names:
             old, new = indexed.get(name), raw(name)
             if old is new:
                 continue
-            before = None if old is None else self._fields(name, old)
+            before = after = None
             if old is not None:
+                before = self._fields(name, old)
                 self._incomplete.pop(name, None)
                 del indexed[name]
-            after = None if new is None else self._fields(name, new)
             if new is not None:
-                indexed[name] = new
-                if self._notes.lacks_generated:
+                after, indexed[name] = self._fields(name, new), new
+                if notes.lacks_generated:
                     self._incomplete[name] = after
             end = self.end_of(name)
             for order in self.orders:
-                gone = () if before is None else order.layout.prefixes(before)
-                added = () if after is None else order.layout.prefixes(after)
-                if gone != added:
-                    for prefix in gone:
-                        order.sorted.discard(prefix + end)
-                    for prefix in added:
-                        order.sorted.add(prefix + end)
+                order.sorted.replace(order.layout.steps, order.layout.list_path, before, after, end)
 
     def prepare(self) -> None:
         """Make the indexes usable for the running command. Raises TryAgain."""

@@ -486,7 +486,7 @@ class RecordCodec(Codec):
         """Give it its fields, which may refer to this very codec."""
         self.fields = [(field, codec.bare) for field, codec in fields]
         self._slots = [Slot(field, codec) for field, codec in fields]
-        self._names = tuple([field.name for field, _ in fields])  # noqa: C409
+        self._names = tuple([field.name for field, _ in fields])
         self._blank = dict.fromkeys(self._names)
         self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
 

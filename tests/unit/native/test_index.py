@@ -66,3 +66,18 @@ def test_sorted_entries_act_like_a_sorted_list(seed: int) -> None:
         assert entries.count(first, end) == len(wanted)
         assert entries.between(first, end, False, limit) == wanted[:limit]
         assert entries.between(first, end, True, limit) == wanted[::-1][:limit]
+
+
+@pytest.mark.parametrize("sampled", [0, 1, 300])
+def test_deferred_entries_end_up_in_order(sampled: int) -> None:
+    rng, entries = random.Random(sampled), SortedEntries()
+    wanted = [rng.randbytes(8) + b"x" * rng.choice([0, 40, 2000]) for _ in range(2000)]
+    for at, entry in enumerate(wanted):
+        if at == sampled:
+            entries.defer()
+        entries.add(entry)
+    while entries.merge():
+        continue
+    entries.discard(wanted.pop())
+    assert entries.between(b"", b"\xff" * 9, False, 10**6) == sorted(wanted)
+    assert entries.size == entries.count(b"", b"\xff" * 9) == len(wanted)

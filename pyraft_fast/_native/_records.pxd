@@ -1,0 +1,1 @@
+cpdef list values_in_order(dict given, tuple names)
