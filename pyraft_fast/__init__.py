@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from pyraft_fast.machines._feed.dict_changes import DictChange
     from pyraft_fast.machines._feed.feed import Position
     from pyraft_fast.machines._indexes.index import Index, Page
+    from pyraft_fast.machines._values.stored import Stored
     from pyraft_fast.machines._values.table import Leases, Table
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
@@ -70,6 +71,7 @@ _EXPORTS = {
     "machines._changes": ["Change", "Changes"],
     "machines._indexes.index": ["Index", "Page"],
     "machines._classes.machine": ["Machine", "converts", "read", "write"],
+    "machines._values.stored": ["Stored"],
     "machines._values.table": ["Leases", "Table"],
     "machines._classes.timers": ["Timer", "Timers"],
     "node": ["Node", "RaftNode"],

@@ -115,7 +115,7 @@ class RaftNode(NodeContextManager):
         self.engine = Engine(self, self.settings)
         self.machines.add(*settings.machines)
         self._feed = self.machines.feed
-        self._feed.cluster = lambda: self.engine.cluster()
+        self.machines.set_cluster(lambda: self.engine.cluster())
         self._retrier = Retrier(self)
         self._supervisor = TaskSupervisor(self, self.engine.submit, settings.leader_tasks)
         if self._supervisor:

@@ -64,8 +64,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /readyz, port: http}
+          readinessProbe: # no clients for a node that waits for a migration; see restart.sh
+            httpGet: {path: /serving, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2

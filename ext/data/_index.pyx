@@ -271,7 +271,8 @@ cdef class SortedEntries:
             append(pages[at], entry)
             counts[at] += 1
         self.size += len(entries) - self.counts[number]
-        self.pages[number : number + 1], self.counts[number : number + 1] = map(bytes, pages), counts
+        self.pages[number : number + 1] = map(bytes, pages)
+        self.counts[number : number + 1] = counts
         return number > 0
 
     cpdef add(self, bytes entry):

@@ -80,6 +80,14 @@ class MachineVersions:
         """Other differences between the stored state and the program, for the node's log."""
         return []
 
+    def standing(self) -> dict[str, str]:
+        """Texts for INFO: `migrations` in progress, `migrations_failed`, and two more.
+
+        This program's own calls are all refused by the `machines_waiting` until a switch, and by
+        the `machines_refused` for good.
+        """
+        return {}
+
     def watch_timers(self, changed: Callable[[], object]) -> None:
         """Call `changed` whenever a timer is stored or removed."""
 

@@ -373,6 +373,8 @@ class Driver:
             raise ProtocolError(f"unexpected frame of type {frame.type}")
 
     def _forwarded(self, nid: str, proposal: Proposal) -> None:
+        if proposal.time_ms:  # another node's clock must not move the log's
+            proposal.time_ms = min(proposal.time_ms, self.clock.now())
         if self.raft.leader != self._me.nid or not self._propose(proposal):
             self._links.send(nid, [encode_frame(FrameType.FORWARD_REFUSED, {})])
 

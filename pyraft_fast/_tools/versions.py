@@ -29,9 +29,10 @@ fetch a backup and try that program's migrations on it. The cluster's data are n
 EPILOG: Final = """\
   pyraft-fast versions 10.0.0.1:5010
   pyraft-fast versions 10.0.0.1:5010 --program shop.py
+  pyraft-fast versions 10.0.0.1:5010 --program app:node
 
-exit status: 0 nothing is in the way; 1 the program would be refused, or the cluster did not
-answer; 2 invalid flags, or a program that does not start.
+exit status: 0 nothing is in the way; 1 the program would be refused, its timers would fail, or
+the cluster did not answer; 2 invalid flags, or a program that does not start.
 """
 
 
@@ -58,8 +59,9 @@ def _parser() -> argparse.ArgumentParser:
     parser = tool_parser("versions", DESCRIPTION, EPILOG)
     parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
-        "--program", metavar="FILE", help="a program that starts a node, with its flags in quotes"
-    )
+        "--program", metavar="FILE",
+        help="a program that has a node, with its flags in quotes; or MODULE:NODE",
+    )  # fmt: skip
     parser.add_argument("--json", action="store_true", help="print JSON")
     add_client_flags(parser)
     return parser
@@ -88,6 +90,7 @@ def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
         forecast = report["program"]
         yield f"with {program}:"
         yield from (f"  {line}" for line in forecast["changes"])
+        yield from (f"  WARNING: {line}" for line in forecast["warnings"])
         yield from (f"  REFUSED: {line}" for line in forecast["refused"])
         if not any(forecast.values()):
             yield "  nothing changes"

@@ -20,7 +20,8 @@ from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, shape_of
-from pyraft_fast.machines._values.answer import Answer
+from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
+from pyraft_fast.machines._versions.lineage import classes_of
 
 M = TypeVar("M", bound=Machine)
 Ask = Callable[[list[Any]], Future]  # sends the words of a command
@@ -43,23 +44,30 @@ class Calls:
                 f"{self._kind.__name__} has no command {name!r}: only methods marked @write or "
                 "@read can be called from outside"
             )
-        call = _call(method, self._ask)
+        call = _call(method, self._ask, _answering(self._kind))
         vars(self)[name] = call
         return call
 
 
-def _call(method: Method, ask: Ask) -> Callable[..., Answer[Any]]:
+def _answering(kind: type[Machine]) -> Callable[..., Answer[Any]]:
+    packages = {cls.__module__.partition(".")[0] for cls in classes_of(kind).values()}
+    return partial(AnswerInRollout, packages) if kind.machine_earlier else Answer
+
+
+def _call(
+    method: Method, ask: Ask, answering: Callable[..., Answer[Any]]
+) -> Callable[..., Answer[Any]]:
     name, answer = method.name, method.answer
     plains = [parameter.form.plain for parameter in method.parameters]
     count = -1 if method.keywords else len(plains)
 
     def call(*args: Any, **kwargs: Any) -> Answer[Any]:
         if kwargs or len(args) != count:
-            return Answer(ask(method.words(args, kwargs)), answer)
+            return answering(ask(method.words(args, kwargs)), answer)
         words = [name]
         for at in range(count):
             words.append(plains[at](args[at]))
-        return Answer(ask(words), answer)
+        return answering(ask(words), answer)
 
     call.__name__, call.__doc__ = method.function.__name__, method.function.__doc__
     call.__signature__ = method.signature  # type: ignore[attr-defined]

@@ -89,7 +89,8 @@ class Changes(Generic[M]):
 
     def of(self, select: Callable[[M], Mapping[K, T]]) -> DictChanges[K, T]:
         """Follow one dict, with its types: `node.changes(Shop).of(lambda shop: shop.orders)`."""
-        fields: Any = SimpleNamespace(**{name: name for name in shape_of(self._kind).tables})
+        shape = shape_of(self._kind)
+        fields: Any = SimpleNamespace(**{name: name for name in map(shape.attribute, shape.tables)})
         with contextlib.suppress(AttributeError, KeyError, TypeError):
             return DictChanges(self, vars(fields)[select(fields)])
         raise ConfigError(f"`of` must select a dict of the machine: {', '.join(vars(fields))}")
@@ -228,7 +229,7 @@ def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
             stored = {**view.defaults, **frozen.by_key()}
             forms = view.forms.items()
             state.update(
-                (name, form.fetch(stored[name]))
+                (field_of(view, name), form.fetch(stored[name]))
                 for name, form in forms
                 if name in stored and name != VERSION
             )

@@ -88,7 +88,8 @@ class MachineCommand:
             lambda words, nothing: waiting(lineage, run, executor, words, nothing),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
-        run.local_name = self.local_name
+        if release is lineage.newest:  # the caller expects its own classes
+            run.local_name = self.local_name
         if method.is_write and version > 1:
             run.screen = _screen(method)
         return run

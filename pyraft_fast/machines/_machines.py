@@ -96,6 +96,7 @@ class Machines:
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]
         lineage = Lineage(self._transaction, [self._make(shape) for shape in shapes])
+        lineage.awaited = partial(self.versions.awaited_by, lineage)
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
         releases = lineage.releases.values()
@@ -135,6 +136,10 @@ class Machines:
         for view in (fields, *tables.values()):
             view.key = key
             self._node.store.changes.on_expired[view.title] = view.expired
+        fields.attributes = shape.stated
+        tables = {shape.attribute(name): table for name, table in tables.items()}
+        for name, table in tables.items():
+            table.attribute = name
         for name, index in shape.indexes.items():
             vars(machine)[name] = index.over(tables[index.table])
         vars(machine).update(
@@ -143,6 +148,10 @@ class Machines:
         )  # fmt: skip
         reset_caches(machine)
         return machine
+
+    def set_cluster(self, cluster: Callable[[], int]) -> None:
+        """Say how to get the id of the node's cluster, which is 0 until it is known."""
+        self._transaction.cluster = cluster
 
     def _random(self) -> random.Random:
         return self._node.random if self._transaction.captured is None else self._executor.random

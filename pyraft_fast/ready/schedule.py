@@ -121,6 +121,8 @@ class Schedule(Machine):
 
     def _sleep(self, name: str, until: datetime) -> None:
         self._settle_zone(self.runs[name])  # also in `claim`, for runs that release 0.5 stored
+        if self._work.store.level >= rules.CLOCK_SET_BACK:
+            self.passed = min(self.passed, math.floor(self.now.timestamp() * SLOTS))
         slot = max(math.ceil(until.timestamp() * SLOTS), self.passed + 1)
         self.awake.pop(name, None)
         self.asleep[name] = slot

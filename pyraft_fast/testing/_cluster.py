@@ -105,7 +105,7 @@ class Cluster:
     def _migrate(self) -> None:
         """Record the schemas, and run the migrations that are due. A real leader might fork."""
         versions = self.leader.node.machines.versions
-        for lineage in versions.lineages.values():
+        for lineage in versions.in_order():
             for words in versions.entries_at_once(lineage):
                 self.leader.shard.proposer.write_ahead(words, SYSTEM_OFFSET)
                 self._settle()

@@ -59,8 +59,9 @@ def do_state(node: AdminHost, words: Words) -> str:
         known = ", ".join(sorted(lineages)) or "none"
         raise CommandError(f"this node has no machine {name!r:.100}; it has {known}")
     shape = lineages[name].newest.shape
-    forms = {**shape.fields, **shape.implicit}
-    fields = [field for field in (*forms, *shape.tables) if not field.startswith("@")]
+    forms = {shape.attribute(name): form for name, form in (shape.fields | shape.implicit).items()}
+    tables = [*map(shape.attribute, shape.tables)]
+    fields = [field for field in (*forms, *tables) if not field.startswith("@")]
     offset, item, most = 0, None, OVERVIEW_ITEMS
     if len(words) > 2:
         if words[2] not in fields:
@@ -70,7 +71,7 @@ def do_state(node: AdminHost, words: Words) -> str:
     if len(words) > 3:
         if len(words) != 5 or option(words[3]) not in ("FROM", "ITEM"):
             raise syntax_error()
-        if fields[0] not in shape.tables:
+        if fields[0] not in tables:
             raise CommandError(f"{name}.{fields[0]} is not a dict")
         if option(words[3]) == "FROM":
             offset = positive(words[4])
@@ -80,7 +81,7 @@ def do_state(node: AdminHost, words: Words) -> str:
     def state(machine: Any) -> dict[str, Any]:
         return {
             field: _table(vars(machine)[field], offset, most, item)
-            if field in shape.tables
+            if field in tables
             else _field(machine, field, forms[field])
             for field in fields
         }

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 HOLDS: Final = "@timers"  # a store, whose keys are ALL and the results of `hold_name`
 ALL: Final = "*"
-_TIMER_FIELDS: Final = frozenset({"command", "arguments", "due", "failures", "error"})
+TIMER_FIELDS: Final = frozenset({"command", "arguments", "due", "failures", "error"})
 
 
 def hold_name(field: str, key: str) -> str:
@@ -37,4 +37,4 @@ def is_timer(title: object, stored: object) -> bool:
         fields = msgspec.msgpack.decode(stored, type=dict[str, msgspec.Raw])
     except (msgspec.DecodeError, UnicodeError):
         return False
-    return "." in title and fields.keys() == _TIMER_FIELDS
+    return "." in title and fields.keys() - {"clock"} == TIMER_FIELDS

@@ -136,6 +136,7 @@ class Forward(Struct):
     count: Annotated[int, Meta(ge=0, lt=2**32)]
     crc: Unsigned
     code: Offset = 0  # see `pipe.Uncomputed`
+    time_ms: Offset = 0  # see `pipe.Computed`
 
 
 class FetchHeader(Struct):

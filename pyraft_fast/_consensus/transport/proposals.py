@@ -40,6 +40,8 @@ def encode_forward(proposal: Proposal) -> list[bytes]:
     }
     if proposal.code:
         header["code"] = proposal.code
+    if proposal.time_ms:
+        header["time_ms"] = proposal.time_ms
     return [encode_frame(FrameType.FORWARD, header, len(proposal.payload)), proposal.payload]
 
 
@@ -50,5 +52,5 @@ def decode_forward(frame: Frame) -> Proposal:
     if _entry.crc32c(payload) != header.crc:
         raise ProtocolError("a forwarded batch does not match its checksum")
     proposal = new_proposal(header.origin, header.start, header.batch, header.count, payload)
-    proposal.code = header.code
+    proposal.code, proposal.time_ms = header.code, header.time_ms
     return proposal

@@ -49,7 +49,7 @@ def level_of(shape: Shape) -> int:
     parts = (part for form in (*shape.forms, *given) for part in form.traits.parts)
     if any(isinstance(part, Model) for part in parts):
         return rules.COMPLETE_VALUES
-    is_new = shape.indexes or shape.steps or shape.kind.machine_drops
+    is_new = shape.indexes or shape.steps or shape.drops
     needs_codec = any(decoder_of(form) is None for form in shape.forms)
     return rules.MACHINE_CATALOG if is_new or needs_codec else rules.AGREEMENTS
 
@@ -232,7 +232,7 @@ def _admit(lineage: Lineage, release: Release, method: Method, needed: int, call
 
     A class may gain an index and keep its version. Its earlier writes must still take effect.
     """
-    converts = release.shape.steps or release.shape.kind.machine_drops
+    converts = release.shape.steps or release.shape.drops
     can_replay = method.is_write and (not converts or lineage.version in (0, release.version))
     if needed >= rules.MACHINE_CATALOG and not can_replay:
         _refuse(method, called)

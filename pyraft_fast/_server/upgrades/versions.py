@@ -574,6 +574,7 @@ class Versions:
             "level": agreement.level,
             "level_known": LEVEL,
             "machines": summaries(self.host),
+            **self.machines.standing(),
             "commands_refused": refused[:NAMES_SHOWN],
             "versions_needed": [f"{key}/{self.used[key]}" for key in sorted(self.used)],
         }

@@ -177,6 +177,7 @@ class Web:
         routes: dict[str, Handler] = {
             "/livez": self._livez,
             "/readyz": self._readyz,
+            "/serving": self._serving,
             "/leader": self._leader,
             "/metrics": self._metrics,
             "/status.json": self._status,
@@ -208,7 +209,7 @@ class Web:
         """Refuse unauthorised users, and foreign host names on loopback (DNS rebinding)."""
         if self.is_private and not _is_own_name(request.host):
             raise web.HTTPForbidden(reason="Use localhost or an IP address for this port")
-        if self.is_private or request.path in ("/livez", "/readyz", "/leader"):
+        if self.is_private or request.path in ("/livez", "/readyz", "/serving", "/leader"):
             return
         if not self._node.knows_users:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
@@ -242,7 +243,10 @@ class Web:
         return _probe(self._node.hung if self._node.running else "the node has stopped")
 
     async def _readyz(self, request: web.Request) -> web.Response:
-        return _probe(await self._why_not(lambda info: info["unready"]))
+        return _probe(await self._why_not(_why_not_ready))
+
+    async def _serving(self, request: web.Request) -> web.Response:
+        return _probe(await self._why_not(_why_not_serving))
 
     async def _leader(self, request: web.Request) -> web.Response:
         return _probe(await self._why_not(_why_not_leader))
@@ -323,6 +327,15 @@ def _log_in(reason: str) -> web.HTTPUnauthorized:
 
 def _probe(why_not: str) -> web.Response:
     return web.Response(status=503 if why_not else 200, text=f"{printable(why_not) or 'ok'}\n")
+
+
+def _why_not_ready(info: dict[str, Any]) -> str:
+    """A release that does not fit the data must stop its rollout at the first node."""
+    return str(info["unready"] or info.get("machines_refused", ""))
+
+
+def _why_not_serving(info: dict[str, Any]) -> str:
+    return str(_why_not_ready(info) or info.get("machines_waiting", ""))
 
 
 def _why_not_leader(info: dict[str, Any]) -> str:

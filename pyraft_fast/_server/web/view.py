@@ -33,6 +33,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
         "groups": info.get("groups", []),
         "moves": info.get("moves", []),
         "machines": info.get("machines", []),
+        "migrations": info.get("migrations", ""),
         "services": info.get("services", {}),
         "voters": len(info["voters"]),
         "log": {
@@ -99,6 +100,8 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
         found.append(f"Suspended: {', '.join(info['commands_suspended'])}.")
     if info["commands_isolated"]:
         found.append(f"Crashed or hung: {', '.join(info['commands_isolated'])}; see the log.")
+    for name in ("migrations_failed", "machines_waiting", "machines_refused"):
+        found += [f"{info[name]}."] if info.get(name) else []
     for kind in ("failing", "held"):
         if fields := [timer["field"] for timer in info["timers"] if timer[kind]]:
             found.append(f"Timers are {kind} in {', '.join(fields)}; RAFT.TIMERS lists them.")

@@ -26,7 +26,10 @@ STOP_SECONDS_MAX: Final = 8.0
 COLORS: Final = (36, 33, 35, 32, 34)
 LOG_PREFIX: Final = re.compile(r"\[([A-Z]+)\]\[.*?\d{4}-\d\d-\d\d (\d\d:\d\d:\d\d\.\d{3})\d*\] ")
 ROUTINE: Final = re.compile(r"\[INFO\]\[\d+-\d+\([lfc]\):")  # a node's own line
-KEYS: Final = "Type a key and Enter: k kills the leader, r brings it back, 1 to {} toggle a node."
+KEYS: Final = (
+    "Type a key and Enter: k kills the leader, r brings it back, 1 to {} toggle a node, "
+    "e starts over with empty data."
+)
 EPILOG: Final = """\
   pyraft-fast dev                        three nodes on 127.0.0.1:5010, 5020 and 5030
   pyraft-fast dev orders.py              your program, which calls raft.make_default_node()
@@ -36,7 +39,7 @@ EPILOG: Final = """\
   pyraft-fast dev -- --fsync never       more flags for plain nodes
 
 While it runs, type k and Enter to kill the leader, and r to bring it back. A node's number kills
-or starts that node. Ctrl-C stops everything.
+or starts that node, and e deletes the data and starts over. Ctrl-C stops everything.
 """
 
 
@@ -131,8 +134,9 @@ class Supervisor:
 
     def _wait_until_ready(self) -> None:
         hint_at = time.monotonic() + SLOW_START_SECONDS
-        while not all(member.passes("/readyz") for member in self._members):
-            self._show_output()
+        while any(one.process and not one.passes("/readyz") for one in self._members):
+            if self._show_output(self._keyboard):
+                self._read_keys()
             if self._stops:
                 return
             for member in self._members:
@@ -205,10 +209,20 @@ class Supervisor:
                 self._toggle(member)
             if not stopped:
                 self._print("All nodes are running.")
+        elif key == "e":
+            self._start_over()
         elif key == "q":
             self._ask_to_stop()
         else:
             self._print(KEYS.format(len(self._members)))
+
+    def _start_over(self) -> None:
+        for member in self._members:
+            member.kill()
+        for member in self._members:
+            member.erase()
+            member.start()
+        self._print("Deleted the data, and started all nodes again.")
 
     def _toggle(self, member: DevMember) -> None:
         if member.process is None:
@@ -231,6 +245,8 @@ class Supervisor:
                 for line in member.read():
                     if not (self._is_quiet and ROUTINE.match(line)):
                         self._write(f"{mark} {shortened(line)}")
+                    if member is self._members[0] and "was stored with other fields" in line:
+                        self._print("To delete the data and start over, type e and Enter.")
             if any(fd in also for fd in readable):
                 return True
         return False

@@ -6,6 +6,7 @@ import contextlib
 import http.client
 import os
 import shlex
+import shutil
 import signal
 import socket
 import subprocess
@@ -54,7 +55,8 @@ class DevMember:
         self._http_port = free_port(port + HTTP_OFFSET) or free_port(0)
         self.page = f"http://{HOST}:{self._http_port}/"
         flags = ["-i", str(number), "-a", self.address, "--http", f"{HOST}:{self._http_port}"]
-        flags += ["--dir", os.path.join(folder, f"n{number}")]
+        self._folder = os.path.join(folder, f"n{number}")
+        flags += ["--dir", self._folder]
         if others := [f"{n}/{HOST}:{at}" for n, at in enumerate(ports, 1) if n != number]:
             flags += ["-e", ",".join(others)]
         self._command = command_of(words, flags, number)
@@ -98,6 +100,10 @@ class DevMember:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(process.pid, signal.SIGKILL)
         return process.wait()
+
+    def erase(self) -> None:
+        """Delete the files of a node that has stopped."""
+        shutil.rmtree(self._folder, ignore_errors=True)
 
     def read(self) -> list[str]:
         """Return the lines that have arrived. Call it when `output` is readable."""

@@ -22,11 +22,14 @@ EPILOG: Final = """\
 exit status: 0 all members are ready and take writes; 1 no node answers, or a group has no leader
 or takes no writes; 2 invalid flags; 3 the cluster works, but not all its members or commands do.
 """
-PROBLEMS: Final = {  # by the field of INFO that names the commands
+PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_leader_busy_with": "all writes wait for a slow call on the leader",
     "raft_commands_refused": "these commands are refused until all nodes run the same code",
     "raft_commands_suspended": "these commands are suspended, because nodes' results differed",
     "raft_commands_isolated": "these commands have crashed or hung, and run in isolation",
+    "raft_migrations_failed": "the new release cannot take over",
+    "raft_machines_waiting": "a node's own calls are refused until all nodes have its release",
+    "raft_machines_refused": "a node's program does not fit the data",
 }
 ASKED_AT_ONCE: Final = 32
 Info = dict[str, str]
@@ -60,6 +63,7 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
                 member, info = leader, theirs
     groups = _groups(named, member) if info.get("cluster_enabled") == "1" else []
     status = summarize(info, str(member), groups)
+    status["migrations"] = info.get("raft_migrations", "")
     # Each node has its own memory and disk, so only it can say whether it takes writes.
     own = [member["address"] for member in status["members"] if member["state"] != "down"]
     parts = [own, *([at for at in group["members"] if at not in group["down"]] for group in groups)]
@@ -210,6 +214,8 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     scope = " in this group" if status["groups"] else ""
     yield f"{status['health']}: {leader} in term {status['term']}, {keys}{scope}"
     yield from (f"  {printable(problem)}" for problem in status["problems"])
+    if status.get("migrations"):
+        yield f"  in progress: {printable(status['migrations'])}"
     members = [
         [member["id"], member["address"], "-" if member["state"] == "down" else member["role"],
          member["state"], member["lag"]]

@@ -15,15 +15,17 @@ from pyraft_fast.machines._versions.registry import Registry
 
 
 def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list[str]]:
-    """The `changes`, and what is `refused`. `store` holds the backup and is changed."""
+    """The `changes`, `warnings`, and what is `refused`. `store` holds the backup and is changed."""
     changes, refused = list(_commands(store, machines, offers)), []
+    warnings: list[str] = []
     if not is_converting(store):  # the level rises only after that
         store.agree(store.agreement._replace(level=LEVEL))
     for name in sorted(store.databases.enter(MACHINES).data.keys() - machines.lineages.keys()):
         changes.append(f"{name} is not in this program; its data stay")
-    for name, lineage in machines.lineages.items():
-        if not lineage.version:
-            changes.append(f"{name} starts empty at version {lineage.newest.version}")
+    for lineage in machines.in_order():
+        if not lineage.entry.version and not lineage.version:
+            changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
+        removals, notes = _evolution(lineage)
         try:
             for words in machines.entries_at_once(lineage):
                 if words[3] == "switched":
@@ -32,7 +34,44 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
                 machines.apply(None, words)
         except CommandError as error:
             refused.append(str(error))
-    return {"changes": changes, "refused": refused}
+        else:
+            changes, warnings = changes + removals, warnings + notes + [*_duplicates(lineage)]
+    return {"changes": changes, "warnings": warnings, "refused": refused + machines.misfit_timers()}
+
+
+def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
+    """The fields that a release removes, and the values that the running one cannot read."""
+    entry, release, name = lineage.entry, lineage.newest, lineage.name
+    fields = entry.schema if entry.version == release.version else ()
+    found = [release.evolution(field, entry) for field in fields]
+    removed = [path for one in found for path in one.removed]
+    removals = [
+        f"deletes {name}.{path}" for path in (*entry.removed, *removed) if path in release.dropped
+    ]
+    removals += [
+        f"removes {name}.{path}; its data stay" for path in removed if path not in release.dropped
+    ]
+    return removals, [
+        f"{name}.{note}; the running release cannot read such values, in the rollout or after a "
+        "rollback"
+        for one in found
+        for note in one.notes
+    ]
+
+
+def _duplicates(lineage: Lineage) -> Iterator[str]:
+    machine, transaction = lineage.newest.machine, lineage.transaction
+    for name in (name for name, index in lineage.newest.shape.indexes.items() if index.unique):
+        transaction.begin(name, True, False)
+        try:
+            pairs = [*vars(machine)[name]._order.duplicates()]
+        finally:
+            transaction.end()
+        if pairs:
+            yield (
+                f"{lineage.name}.{name} is unique, but {len(pairs):,} items repeat another, such "
+                f"as {pairs[0][0]!r:.100} and {pairs[0][1]!r:.100}; they stay"
+            )
 
 
 def _commands(store: Store, machines: Registry, offers: Offers) -> Iterator[str]:
@@ -54,7 +93,7 @@ def _migration(lineage: Lineage) -> Iterator[str]:
     yield f"{lineage.name} migrates from version {lineage.version} to {new.version}"
     for name, step in new.shape.steps.items():
         yield f"  converts {step.source}" + (f" to {name}" if name != step.source else "")
-    for name in new.shape.kind.machine_drops:
+    for name in new.shape.drops:
         yield f"  deletes {name} with all its data"
     if new.runs_migrate(lineage.version):
         fits = Migration(lineage, new).rehearse()

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import os
+import pkgutil
+import re
 import runpy
 import shlex
 import signal
@@ -18,7 +20,7 @@ from collections.abc import Iterator, Sequence
 from multiprocessing import Pipe
 from typing import Any, Final, NoReturn
 
-from pyraft_fast import node
+from pyraft_fast import node, raft
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._tools.replay.differences import Held, PlainBytes
 from pyraft_fast._tools.replay.history import History
@@ -30,11 +32,13 @@ LINES_SHOWN: Final = 12
 OUTPUT_BYTES_SHOWN: Final = 4096
 FLAGS_HINT: Final = " (flags of its own go into the same quotes: --program 'my_node.py --every 5')"
 OURS: Final = (__file__, runpy.run_path.__code__.co_filename)  # left out of tracebacks
+IMPORT_PATH: Final = re.compile(r"[\w.]+:[\w.]+")
 WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 
 class ReplayProgram:
-    """A program that replays `past`. `line` is its file or `-m module`, followed by its flags.
+    """A program that replays `past`. `line` is its file or `-m module`, followed by its flags,
+    or else `module:node`.
 
     Use it as a context manager, which ends the process. Raises ConfigError if the program never
     starts a node.
@@ -140,14 +144,14 @@ class ReplayProgram:
 
 def _words(line: str) -> list[str]:
     """Split a program's command line. Raises ConfigError if it cannot be run."""
-    if os.path.isfile(line):
+    if os.path.isfile(line) or IMPORT_PATH.fullmatch(line):
         return [line]
     try:
         words = shlex.split(line)
     except ValueError as error:
         raise ConfigError(f"{line!r} is not a valid command line: {error}") from None
     if not words or not (os.path.isfile(words[0]) or (words[0] == "-m" and len(words) > 1)):
-        raise ConfigError(f"{line!r} is not a program: give its file, followed by its flags")
+        raise ConfigError(f"{line!r} is not a program: give its file and flags, or MODULE:NODE")
     return words
 
 
@@ -161,15 +165,23 @@ def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
         vars(node)["Engine"] = Player
         is_module = words[0] == "-m"
         name, *own = words[is_module:]
-        folder = os.getcwd() if is_module else os.path.dirname(os.path.abspath(name))
+        is_imported = not os.path.isfile(name) and not is_module
+        folder = os.getcwd() if is_module or is_imported else os.path.dirname(os.path.abspath(name))
         if not getattr(sys.flags, "safe_path", False):  # otherwise Python added no folder
             del sys.path[0]
         sys.path.insert(0, folder)
         sys.argv = [name, *identity, *own]
-        if is_module:
-            runpy.run_module(name, run_name="__main__", alter_sys=True)
+        vars(raft)["_flags_in"] = lambda variable: identity
+        if is_imported:
+            found = [pkgutil.resolve_name(name)]
+        elif is_module:
+            found = [*runpy.run_module(name, run_name="__main__", alter_sys=True).values()]
         else:
-            runpy.run_path(name, run_name="__main__")
+            found = [*runpy.run_path(name, run_name="__main__").values()]
+        for one in found:  # a web server would start it
+            if isinstance(one, node.RaftNode):
+                one.is_shared = False
+                one.start()
         status = 0
     except SystemExit as error:
         status = error.code if isinstance(error.code, int) else int(error.code is not None)

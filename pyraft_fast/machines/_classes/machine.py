@@ -181,7 +181,8 @@ class Machine:
 
     A class may state its `version`, and name the `earlier` ones that it can stand in for while a
     cluster is upgraded; `converts` and `migrate` carry their state over. `drops` names fields of
-    the previous version whose data are to be deleted.
+    the previous version whose data are to be deleted, or removed fields of records, as in
+    "tickets[].legacy".
     """
 
     machine_name: ClassVar[str]
@@ -211,8 +212,9 @@ class Machine:
             )
 
     def __setattr__(self, name: str, value: Any) -> None:
-        if type(getattr(type(self), name, None)) is Field:
-            self._fields.assign(name, value)
+        field = getattr(type(self), name, None)
+        if type(field) is Field:
+            self._fields.assign(field.name, value)
             return
         if isinstance(self.__dict__.get(name), Table):
             self.__assign_table(name, value)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import logging
+import re
 import threading
 import zlib
 from collections import Counter, defaultdict
@@ -29,6 +30,7 @@ from pyraft_fast.machines._values.constraints import check_of
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.rare_codecs import Foreign, factory_of
 from pyraft_fast.machines._values.records import bind
+from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -66,6 +68,11 @@ class Method(NamedTuple):
     since: int  # the first version of the machine in which it has this meaning
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
     is_internal: bool
+
+    @property
+    def forms(self) -> list[ValueType]:
+        """The types of its parameters."""
+        return [parameter.form for parameter in (*self.parameters, self.more) if parameter]
 
     @property
     def pinned(self) -> str:
@@ -129,7 +136,7 @@ class FieldMigration(NamedTuple):
 
 
 class Shape(NamedTuple):
-    """A machine's state and commands."""
+    """A machine's state and commands. Fields have the names under which they are stored."""
 
     kind: type[Machine]
     tables: Mapping[str, tuple[ValueType, ValueType]]  # of keys and values
@@ -143,6 +150,17 @@ class Shape(NamedTuple):
     implicit: dict[str, ValueType]  # fields without an annotation, which schemas leave out
     timers: Mapping[str, Method]  # the hidden writes that run timers, by field
     known_codes: dict[str, tuple[int, int]]  # what `codes` has computed, by command
+    stated: dict[str, str]  # the attributes of the fields that `Stored` has named
+    drops: list[str]  # whole fields; the types know the dropped fields of their records
+
+    def attribute(self, field: str) -> str:
+        """A field's name in the class."""
+        return self.stated.get(field, field)
+
+    @property
+    def value_forms(self) -> dict[str, ValueType]:
+        """The type of each field, or of its items."""
+        return self.fields | {name: values for name, (_, values) in self.tables.items()}
 
     @property
     def version(self) -> int:
@@ -193,51 +211,15 @@ def shape_of(kind: type[Machine]) -> Shape:
 
 
 def _inspect(kind: type[Machine]) -> Shape:
-    tables: dict[str, tuple[ValueType, ValueType]] = {}
-    fields = {VERSION: ValueType(int, kind.__name__)} if kind.machine_version else {}
-    defaults: dict[str, Any] = {}
-    places: dict[str, Field] = {}
-    table_classes: dict[str, Callable[..., StoredDict]] = {}
-    empties: set[str] = set()
-    timers: dict[str, Method] = {}
-    annotated = _hints(kind, kind.__name__, has_extras=True)
     indexes = dict(inspect.getmembers(kind, lambda value: isinstance(value, Index)))
     base = get_type_hints(Machine)
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
     check_names(kind, hints)
+    state = StateFields(kind)
+    annotated = _hints(kind, kind.__name__, has_extras=True)
     for name, hint in hints.items():
-        if get_origin(hint) is ClassVar or hint is ClassVar or name in indexes:
-            continue
-        where, origin = f"{kind.__name__}.{name}", get_origin(hint)
-        default = _default(kind, name)
-        if Index in (hint, origin):
-            raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
-        if Timers in (hint, origin):
-            if default is not NONE:
-                raise ConfigError(f"{where}: timers need no default; set them in a write")
-            tables[name] = ValueType(str, where), ValueType(Timer, where)
-            timers[name] = _method(kind, name, Command(firing(name), True, False, is_internal=True))
-            continue
-        if hint in DICTS or origin in DICTS:
-            if default is not NONE and default:
-                raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
-            tables[name] = _table(kind, name, hint, annotated[name])
-            table_classes[name] = _table_class(where, origin or hint, default, tables[name][1])
-            continue
-        form = ValueType(bind(hint, kind, name), where, hint, bind(annotated[name], kind, name))
-        fields[name] = form
-        if default is NONE and isinstance(form.codec, ItemsCodec | MapCodec):
-            empties.add(name)
-            defaults[name] = form.keep(factory_of(form.codec)())
-        elif default is not NONE:
-            try:
-                defaults[name] = form.keep(default)
-            except (msgspec.ValidationError, TypeError) as error:
-                raise ConfigError(
-                    f"{where}: the default {default!r} does not fit {form.title}: "
-                    f"{explained(error)}"
-                ) from None
-        places[name] = Field(name, default)
+        if not (get_origin(hint) is ClassVar or hint is ClassVar or name in indexes):
+            state.add(name, hint, annotated[name])
     _check_rest(kind, {*hints})  # a ClassVar says that it is a constant
     methods = {
         name: _method(kind, name, value)
@@ -245,17 +227,96 @@ def _inspect(kind: type[Machine]) -> Shape:
     }
     if not methods:
         raise ConfigError(f"{kind.__name__} has no commands: mark methods with @write and @read")
-    table_classes.update(dict.fromkeys(timers, partial(TimerTable, methods=methods)))
+    state.table_classes.update(dict.fromkeys(state.timers, partial(TimerTable, methods=methods)))
+    tables = {state.stated.get(name, name): forms for name, forms in state.tables.items()}
     for name, index in indexes.items():
         index.check(f"{kind.__name__}.{name}", tables)
-    steps = _steps(kind, {*tables, *fields})
+    drops = [state.names.get(name, name) for name in kind.machine_drops if not state.drop(name)]
+    steps = _steps(kind, state.names, drops)
     implicit = implicit_fields(kind, {*hints, *base})
-    for name, place in (*places.items(), *implicit.items()):
+    for name, place in (*state.places.items(), *implicit.items()):
         setattr(kind, name, place)
     return Shape(
-        kind, tables, fields, defaults, methods, indexes, steps, table_classes,
-        frozenset(empties), {name: field.form for name, field in implicit.items()}, timers, {},
+        kind, state.tables, state.fields, state.defaults, methods, indexes, steps,
+        state.table_classes, frozenset(state.empties),
+        {name: field.form for name, field in implicit.items()}, state.timers, {}, state.stated,
+        drops,
     )  # fmt: skip
+
+
+class StateFields:
+    """Collects the annotated fields of a class, as `Shape` describes them. Raises ConfigError."""
+
+    def __init__(self, kind: type[Machine]) -> None:
+        self._kind = kind
+        self.names: dict[str, str] = {}  # under which they are stored, by attribute
+        self.stated: dict[str, str] = {}
+        self.tables: dict[str, tuple[ValueType, ValueType]] = {}
+        self.fields = {VERSION: ValueType(int, kind.__name__)} if kind.machine_version else {}
+        self.defaults: dict[str, Any] = {}
+        self.places: dict[str, Field] = {}  # by attribute
+        self.table_classes: dict[str, Callable[..., StoredDict]] = {}
+        self.empties: set[str] = set()
+        self.timers: dict[str, Method] = {}
+
+    def add(self, attribute: str, hint: Any, annotated: Any) -> None:
+        """Add a field. `annotated` is its type with the metadata."""
+        kind, origin, (annotated, stored) = self._kind, get_origin(hint), split(annotated)
+        where, default = f"{kind.__name__}.{attribute}", _default(kind, attribute)
+        name = (stored and stored.name) or attribute
+        if name in self.names.values():
+            raise ConfigError(f"{where}: another field is stored as {name!r}")
+        self.names[attribute] = name
+        self.stated |= {name: attribute} if stored and stored.name else {}
+        if stored is not None and stored.missing is not msgspec.UNSET:
+            default = stored.missing
+        if Index in (hint, origin):
+            raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
+        if Timers in (hint, origin):
+            if default is not NONE:
+                raise ConfigError(f"{where}: timers need no default; set them in a write")
+            self.tables[name] = ValueType(str, where), ValueType(Timer, where)
+            fire = Command(firing(attribute), True, False, is_internal=True)
+            self.timers[name] = _method(kind, name, fire)
+        elif hint in DICTS or origin in DICTS:
+            if default is not NONE and default:
+                raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
+            _, values = self.tables[name] = _table(kind, attribute, hint, annotated)
+            self.table_classes[name] = _table_class(where, origin or hint, default, values)
+        else:
+            full = bind(annotated, kind, attribute)
+            self.fields[name] = ValueType(bind(hint, kind, attribute), where, hint, full)
+            self.places[attribute] = Field(name, default)
+            self._add_default(where, name, default)
+
+    def _add_default(self, where: str, name: str, default: Any) -> None:
+        form = self.fields[name]
+        if default is NONE and isinstance(form.codec, ItemsCodec | MapCodec):
+            self.empties.add(name)
+            self.defaults[name] = form.keep(factory_of(form.codec)())
+        elif default is not NONE:
+            try:
+                self.defaults[name] = form.keep(default)
+            except (msgspec.ValidationError, TypeError) as error:
+                raise ConfigError(
+                    f"{where}: the default {default!r} does not fit {form.title}: "
+                    f"{explained(error)}"
+                ) from None
+
+    def drop(self, path: str) -> bool:
+        """Note an entry of `drops` such as "tickets[].legacy". False for a whole field."""
+        first = re.split(r"[.[]", path)[0]
+        name, rest = self.names.get(first, first), path[len(first) :]
+        if name in self.tables and rest.startswith("[]") and "." in rest:
+            self.tables[name][1].traits.dropped.add(rest[2:])
+        elif name in self.fields and "." in rest:
+            self.fields[name].traits.dropped.add(rest)
+        elif rest:
+            raise ConfigError(
+                f"{self._kind.__name__} cannot drop {path!r}: name a removed field of the records "
+                'in one of its fields, as in "tickets[].legacy"'
+            )
+        return bool(rest)
 
 
 def _table(
@@ -275,6 +336,8 @@ def _table(
     )
     if keys.traits.is_foreign and not (isinstance(keys.codec, Foreign) and keys.is_fixed):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
+    if keys.traits.stated:
+        raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")
     return keys, values
 
 
@@ -292,10 +355,12 @@ def _table_class(
     return partial(DefaultTable, factory=factory)
 
 
-def _steps(kind: type[Machine], fields: set[str]) -> dict[str, FieldMigration]:
+def _steps(
+    kind: type[Machine], fields: dict[str, str], drops: list[str]
+) -> dict[str, FieldMigration]:
     """The converters of this very class: inherited ones belong to an earlier migration."""
     steps: dict[str, FieldMigration] = {}
-    used = [*kind.machine_drops]
+    used = [*drops]
     for name, member in vars(kind).items():
         if not isinstance(member, Converter):
             continue
@@ -308,14 +373,21 @@ def _steps(kind: type[Machine], fields: set[str]) -> dict[str, FieldMigration]:
             raise ConfigError(f"{where} must convert a field, and have a name that no field has")
         if len(parameters) != 1 or parameters[0] not in hints:
             raise ConfigError(f"{where} must take only the old value, as in (old: OldType)")
-        steps[member.field] = FieldMigration(
-            member.source, ValueType(hints[parameters[0]], where), member.function
-        )
-        used += {member.field, member.source}
+        field = fields[member.field]
+        source = field if member.source == member.field else member.source
+        old = _with_names(member.function, parameters[0], hints[parameters[0]], where)
+        steps[field] = FieldMigration(source, ValueType(old, where), member.function)
+        used += {field, source}
     for name in used:
         if used.count(name) > 1:
             raise ConfigError(f"{kind.__name__} converts or drops {name!r} more than once")
     return steps
+
+
+def _with_names(function: Any, name: str, hint: Any, where: str) -> Any:
+    """A function's hint. It keeps its metadata if that names a class in a union."""
+    annotated = _hints(function, where, has_extras=True).get(name)
+    return annotated if "Stored(" in repr(annotated) else hint
 
 
 def _default(kind: type[Machine], name: str) -> Any:
@@ -386,7 +458,8 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     signature = signature.replace(
         parameters=given, return_annotation=annotated.get("return", signature.return_annotation)
     )
-    answer = ValueType(bind(hints.get("return", Any), kind, name), f"{called}, its answer")
+    returned = _with_names(command.method, "return", hints.get("return", Any), called)
+    answer = ValueType(bind(returned, kind, name), f"{called}, its answer")
     version = kind.machine_version or 1
     since = version if command.since is None else command.since
     if type(since) is not int or not 1 <= since <= version:

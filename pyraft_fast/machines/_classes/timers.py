@@ -7,7 +7,9 @@ no harm if two leaders do that. `_server.stage.timers` has the leader's part.
 
 from __future__ import annotations
 
+import re
 from abc import abstractmethod
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
@@ -20,6 +22,8 @@ from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.unknown_fields import Record, records_in
 from pyraft_fast.machines._values.value_type import ValueType
 
 if TYPE_CHECKING:
@@ -33,18 +37,24 @@ EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MILLISECOND: Final = timedelta(milliseconds=1)
 RETRY_SECONDS_MAX: Final = 600
 PAGE_TIMERS: Final = 100
+REASONS_MAX: Final = 5
 KEY_LENGTH_SHOWN: Final = 1000
 
 
 @dataclass
 class Timer:
-    """A waiting call. If it has raised, `error` says what, and `due` is its next attempt."""
+    """A waiting call. If it has raised, `error` says what, and `due` is its next attempt.
+
+    `clock` is empty if it follows the calendar. Otherwise it names the setting of the clock that
+    `due` refers to, and the timer keeps its delay when that clock is corrected.
+    """
 
     command: str
     arguments: list[Any]  # as plain data
     due: datetime
     failures: int
     error: str
+    clock: str = ""
 
 
 class Timers(Mapping[Any, Timer], Generic[M]):
@@ -82,6 +92,7 @@ class TimerTable(StoredDict):
         super().__init__(title, transaction, names, form)
         self._writes = {name: method for name, method in methods.items() if method.is_write}
         self._by_due: Index[Timer] = Index(title, "due").over(self)
+        self._by_clock: Index[Timer] = Index(title, "clock", "due").over(self)
         self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)
         self._serial = 0
 
@@ -100,31 +111,55 @@ class TimerTable(StoredDict):
     def _now(self) -> datetime:
         return EPOCH + self.transaction.store.wall_ms * MILLISECOND
 
+    @property
+    def _clock(self) -> str:
+        return f"{self.transaction.cluster():x} {self.transaction.store.shift_ms}"
+
+    def _correction(self, clock: str) -> timedelta:
+        """How far the wall clock has been moved since it had this setting.
+
+        A restored cluster has other settings, so earlier timers follow the calendar there.
+        """
+        (cluster, _, then_ms), (own, _, now_ms) = clock.partition(" "), self._clock.partition(" ")
+        return (int(now_ms) - int(then_ms) if cluster == own else 0) * MILLISECOND
+
+    def _due(self, timer: Timer) -> datetime:
+        return timer.due + self._correction(timer.clock)
+
     # For the machine's writes
 
     def after(self, seconds: float | timedelta, *, key: Any = None) -> Any:
         """See `Timers`."""
         delay = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
-        return self.at(self._now + delay, key=key)
+        return LaterCalls(partial(self._setter, self._now + delay, self._clock, key))
 
     def at(self, time: datetime, *, key: Any = None) -> Any:
         """See `Timers`."""
         if not isinstance(time, datetime) or time.utcoffset() is None:
             raise CommandError(f"{self.title}.at needs a datetime with a time zone, not {time!r}")
-        return LaterCalls(partial(self._setter, time.astimezone(timezone.utc), key))
+        return LaterCalls(partial(self._setter, time.astimezone(timezone.utc), "", key))
 
     def cancel(self, key: Any) -> bool:
         """See `Timers`."""
         return self.pop(key, None) is not None
 
-    def _setter(self, due: datetime, key: Any, command: str) -> Callable[..., None]:
+    def _setter(self, due: datetime, clock: str, key: Any, command: str) -> Callable[..., None]:
         if command not in self._writes:
             raise AttributeError(f"a timer can only call a @write, and {command!r} is none")
 
         def set_timer(*args: Any, **kwargs: Any) -> None:
-            words = self._writes[command].words(args, kwargs)[1:]
+            method, transaction = self._writes[command], self.transaction
+            words = method.words(args, kwargs)[1:]
             self._arguments(command, words)  # a mistake shows now, and not when the timer is due
-            self[self._new_key() if key is None else key] = Timer(command, words, due, 0, "")
+            if transaction.has_unknown:
+                given = method.signature.bind(*args, **kwargs)
+                given.apply_defaults()
+                values = [*given.args, *given.kwargs.values()]
+                for form, at in _with_records(method, words):
+                    data = decode(encode(words[at]))
+                    words[at] = transaction.unknown.restore(None, form, data, values[at])
+            timer = Timer(command, words, due, 0, "", clock)
+            self[self._new_key() if key is None else key] = timer
 
         return set_timer
 
@@ -144,28 +179,36 @@ class TimerTable(StoredDict):
         if len(words) < method.least or (len(words) > count and method.more is None):
             raise CommandError(f"{method.name} does not take {len(words)} arguments")
         parameters = [*method.parameters, *[method.more] * (len(words) - count)]
-        return [
+        values = [
             (param.read if param.intake is None else param.intake.accept)(word, True)
             for param, word in zip(parameters, words, strict=False)
         ]
+        for form, at in _with_records(method, words):
+            for record in records_in(form.codec, words[at], values[at]):
+                _refuse_renamed(method.name, record)
+        return values
 
     # For the leader
 
     def fire(self, machine: Any, key: str, due_ms: int, error: str, command: str) -> bool:
         """Run a timer, or with `error`, note that this has failed. False if it may not run now."""
         timer = self.get(key)
-        if timer is None or _ms(timer.due) != due_ms or due_ms > self.transaction.store.wall_ms:
+        if timer is None or not _ms(self._due(timer)) == due_ms <= self.transaction.store.wall_ms:
             return False
         if command not in ("", timer.command) or self._is_held(key):
             return False
         if error:
             pause = timedelta(seconds=min(2 ** min(timer.failures, 20), RETRY_SECONDS_MAX))
             timer.due, timer.failures, timer.error = self._now + pause, timer.failures + 1, error
+            timer.clock = self._clock
             return True
         del self[key]  # first, since the command may set it again
         try:
             arguments = self._arguments(timer.command, timer.arguments)
-            self._writes[timer.command].positional(machine, *arguments)
+            method = self._writes[timer.command]
+            for form, at in _with_records(method, timer.arguments):
+                self.transaction.note_unknown(at, form, timer.arguments[at], arguments[at])
+            method.positional(machine, *arguments)
         except Unavailable as refusal:  # the leader would take it for an outage, and try at once
             raise CommandError(str(refusal)) from refusal
         return True
@@ -179,19 +222,30 @@ class TimerTable(StoredDict):
         holds = holds_of(self.transaction.databases)
         if ALL in holds:
             return []
-        for until, most in ((EPOCH + now_ms * MILLISECOND, count), (None, 1)):
-            keys = self._by_due.keys(None, until, limit=most + len(holds))
-            if keys := [key for key in keys if not self._is_held(key)][:most]:
-                break
+        calls: list[list[Any]] = []
+        for clock in _distinct(self._by_clock, "clock"):
+            due = clock, EPOCH + now_ms * MILLISECOND - self._correction(clock)
+            for until, most in ((due, count), (clock, 1)):
+                keys = self._by_clock.keys(clock, until, limit=most + len(holds))
+                if keys := [key for key in keys if not self._is_held(key)][:most]:
+                    break
+            calls += [[key, _ms(self._due(self[key])), "", self[key].command] for key in keys]
         end = None if self.transaction.store.level >= rules.NAMED_TIMERS else 2
-        return [[key, _ms(self[key].due), "", self[key].command][:end] for key in keys]
+        return [call[:end] for call in sorted(calls, key=lambda call: call[1::-1])[:count]]
 
     def _commands(self) -> Iterator[str]:
         """The commands that timers wait for."""
-        low = ""
-        while found := self._by_command.values(low, limit=1):
-            yield found[0].command
-            low = found[0].command + "\0"
+        return _distinct(self._by_command, "command")
+
+    def misfits(self) -> Counter[str]:
+        """Why timers would fail before their write begins, and how many for each reason."""
+        found: Counter[str] = Counter()
+        for timer in self.values():
+            try:
+                self._arguments(timer.command, timer.arguments)
+            except CommandError as error:
+                found[re.sub(r", not .*?: ", ": ", str(error))] += 1
+        return Counter(dict(found.most_common(REASONS_MAX)))
 
     def orphans(self) -> Iterator[tuple[str, int]]:
         """The commands that this class lacks, and how many timers wait for each."""
@@ -232,7 +286,7 @@ class TimerTable(StoredDict):
     def _shown(self, key: str) -> dict[str, Any]:
         shown = {"key": key[:KEY_LENGTH_SHOWN], "held": int(self._is_held(key))}
         if (timer := self.get(key)) is not None:
-            due = timer.due.isoformat(timespec="milliseconds")
+            due = self._due(timer).isoformat(timespec="milliseconds")
             shown.update(command=timer.command, due=due, failures=timer.failures, error=timer.error)
         return shown
 
@@ -245,6 +299,35 @@ class LaterCalls:
 
     def __getattr__(self, name: str) -> Callable[..., None]:
         return self.__setter(name)
+
+
+def _distinct(index: Index[Timer], field: str) -> Iterator[str]:
+    """The values of an index's first field."""
+    low = ""
+    while found := index.values(low, limit=1):
+        yield getattr(found[0], field)
+        low = getattr(found[0], field) + "\0"
+
+
+def _with_records(method: Any, words: list[Any]) -> Iterator[tuple[ValueType, int]]:
+    """The types and positions of the arguments that may have fields."""
+    forms = method.forms
+    for at, word in enumerate(words):
+        if isinstance(word, dict | list) and (form := forms[min(at, len(forms) - 1)]).classes:
+            yield form, at
+
+
+def _refuse_renamed(command: str, record: Record) -> None:
+    """Raise CommandError if a field would take its default while the data have another name."""
+    given, codec = record.codec.by_name(record.data), record.codec
+    for name in record.unknown if not codec.is_array else ():
+        for field, _ in codec.fields:
+            if not (field.stored_name in given or field.own_name):
+                raise CommandError(
+                    f"{command} got a {codec.cls.__name__} with {name!r}, but without "
+                    f"{field.name!r}. Annotate that field with Stored(name={name!r}) if it was "
+                    f"renamed, or else with Stored(name={field.name!r})"
+                )
 
 
 def firing(field: str) -> Callable[..., bool]:

@@ -23,7 +23,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import VERSION
 from pyraft_fast.machines._feed.frozen import FrozenItems
-from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.tables import StoredDict, StoredFields
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 
 
@@ -102,7 +102,7 @@ class Feed:
     def __init__(self, transaction: MachineTransaction) -> None:
         self._transaction = transaction  # reports changes once there is a reader
         self._store = transaction.store
-        self.cluster: Callable[[], int] = lambda: 0  # the id of the node's cluster, once known
+        self.cluster: Callable[[], int] = lambda: transaction.cluster()
         self.make_future: Callable[[Any], Future] = Future  # a test cluster has its own kind
         self.listener: FeedListener | None = None
         self.has_ended = False  # the node has stopped
@@ -231,8 +231,8 @@ class Feed:
         fields = machine._fields
         tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
         if VERSION in fields.changes:
-            names = [name for name in fields.forms if name != VERSION and hasattr(machine, name)]
-            whole.values = {name: getattr(machine, name) for name in names}
+            names = [field_of(fields, name) for name in fields.forms if name != VERSION]
+            whole.values = {one: getattr(machine, one) for one in names if hasattr(machine, one)}
             whole.values.update((field_of(view, ""), view.copy()) for view in tables)
         else:
             whole.parts = [self._freeze(view) for view in (fields, *tables)]
@@ -294,4 +294,6 @@ def _size(stored: Any) -> int:
 
 def field_of(view: StoreView, name: str) -> str:
     """The field of a machine that an item belongs to."""
-    return view.title.partition(".")[2] if isinstance(view, StoredDict) else name
+    if isinstance(view, StoredDict):
+        return view.attribute
+    return view.attributes.get(name, name) if isinstance(view, StoredFields) else name

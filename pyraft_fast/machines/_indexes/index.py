@@ -6,7 +6,7 @@ import heapq
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import islice
+from itertools import islice, pairwise
 from typing import Any, Final, Generic, TypeVar
 
 from pyraft_fast._native._index import name_in
@@ -126,6 +126,16 @@ class Order:
         self.indexer = known[0] if known else Indexer(table)
         self.entries = Entries(Layout(table.form, fields), unique)
         self.indexer.add(self.entries)
+
+    def duplicates(self) -> Iterator[tuple[Any, Any]]:
+        """The keys of neighbours that have equal fields. Call it inside a command."""
+        self.indexer.table.walk()
+        self.indexer.prepare()
+        named = ((entry, name_in(entry)) for entry in self.entries.between(b"", TOP))
+        cut = ((entry.removesuffix(self.indexer.end_of(name)), name) for entry, name in named)
+        for (fields, name), (others, other) in pairwise(cut):
+            if fields == others:
+                yield self.indexer.table.key_of(name), self.indexer.table.key_of(other)
 
 
 class Query:

@@ -82,7 +82,9 @@ class Indexer(View):
         form, notes = self.table.form, self._notes
         notes.lacks_generated = False
         try:
-            return stored if form.is_simple else self._reader.lift(decode(stored), notes)
+            return (
+                form.fetch(stored) if form.is_simple else self._reader.lift(decode(stored), notes)
+            )
         except Exception:  # such as a default that depends on another field
             try:
                 return form.fetch(stored, notes)

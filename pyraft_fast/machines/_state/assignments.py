@@ -148,7 +148,8 @@ def assign_table(machine: Any, name: str, value: Any) -> None:
     transaction, attributes = machine._work, vars(machine)
     if value is not attributes[name]:
         transaction.assignments = transaction.assignments or Assignments()
-        transaction.assignments.assign(f"{machine.machine_name}.{name}", attributes, name, value)
+        stored = {own: stored for stored, own in machine._fields.attributes.items()}.get(name, name)
+        transaction.assignments.assign(f"{machine.machine_name}.{stored}", attributes, name, value)
 
 
 def _adopt(table: StoredDict, value: Any) -> Any:

@@ -17,7 +17,7 @@ cdef class Field:
 cdef class StoredFields(StoreView):
     cdef public dict forms
     cdef public dict defaults
-    cdef public dict codecs
+    cdef public dict codecs, attributes
     cdef public object default_of
 
     @cython.locals(form=ValueType)
@@ -28,6 +28,7 @@ cdef class StoredDict(StoreView):
     cdef public ValueType names
     cdef public ValueType form
     cdef public ValueType value_codec
+    cdef public str attribute
     cdef public bint has_texts
     cdef public object kind
     cdef public object spellings

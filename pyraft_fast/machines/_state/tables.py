@@ -68,6 +68,7 @@ class StoredFields(StoreView):
         super().__init__(title, transaction)
         self.forms = self.codecs = forms
         self.defaults = defaults  # as they are stored
+        self.attributes: dict[str, str] = {}  # of the machine, by stored name, where they differ
         self.default_of: Callable[[str], Any] = self._default_of
 
     def _default_of(self, name: str) -> Any:
@@ -123,6 +124,8 @@ class StoredDict(StoreView):
         self.form = self.value_codec = form
         self.has_texts = names.kind is str  # for keys
         self.is_simple = form.is_simple
+        self.simple_kind = form.kind if form.is_simple else None
+        self.attribute = title.partition(".")[2]  # of the machine
         self.kind = None if form.has_limits else form.kind  # of values that need no check
         self.spellings = Spellings(self) if names.traits.has_spellings else None
         self.is_iterated = False  # by the running command

@@ -29,11 +29,11 @@ cdef class MachineTransaction:
     cdef public dict overlays
     cdef public list captured
     cdef public object unknown
-    cdef bint has_unknown
+    cdef readonly bint has_unknown
     cdef Purpose fetching
     cdef public object savepoint
     cdef public object decimals
-    cdef public object on_timers
+    cdef public object on_timers, cluster
     cdef public object in_direct_read, refuse_nested, unreadable
 
     cpdef begin(self, str command, bint is_write, bint may_wait)
@@ -57,6 +57,8 @@ cdef class StoreView:
     cdef public object data
     cdef public object ends
     cdef public bint is_simple
+    cdef public object simple_kind
+    cdef public set retyped
     cdef public bint is_used
     cdef public dict held
     cdef public set set_names
@@ -91,6 +93,8 @@ cdef class StoreView:
     cpdef remove(self, str name)
     cpdef check_write(self, str name)
     cpdef kept(self, ValueType form, str name, value, before=*)
+    @cython.locals(transaction=MachineTransaction, notes=Purpose)
+    cdef _with_unknown(self, ValueType form, str name, stored, value)
     @cython.locals(is_set=bint, form=ValueType)
     cpdef settle(self)
     @cython.locals(changes=dict, deadlines=dict)

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import decimal
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Final
 
@@ -27,6 +28,7 @@ from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.views import View
 from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ValueType, noting
 
@@ -97,6 +99,7 @@ class MachineTransaction:
         self.savepoint: Any = None  # while an inner call runs
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
+        self.cluster: Callable[[], int] = int  # the id of the node's cluster, once it is known
         self.in_direct_read = in_direct_read  # whether it runs in its caller's thread
         self.refuse_nested, self.unreadable = _refuse_nested, _unreadable
 
@@ -168,6 +171,11 @@ class MachineTransaction:
                 else:
                     view.put(view.store)
 
+    def note_unknown(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
+        """The running write has made a value from data that may have fields of another release."""
+        self.has_unknown = True
+        self.unknown.note(place, form, data, value)
+
     def overlay_of(self, title: str) -> Overlay:
         """A store with the changes in flight, as the calls on the stage see it."""
         overlays: Any = self.overlays
@@ -202,6 +210,9 @@ class StoreView:
         self.data: Any = self.store.data
         self.ends: Any = self.store.deadlines
         self.is_simple = False  # all values are stored as they are
+        self.simple_kind: Any = None  # their class, if so
+        # The items, or the title, that may not be written yet, since other nodes have other types.
+        self.retyped: set[str] = set()
         self.is_used = False  # by the command that runs
         self.held: dict[str, Any] = {}  # values that it may change in place
         self.set_names: set[str] = set()  # those of them that it has set
@@ -300,7 +311,7 @@ class StoreView:
         stored = self.changes[name] if self.changes and name in self.changes else self.found(name)
         if stored is None:
             return GONE
-        return stored if self.is_simple else self._decode(name, stored)
+        return stored if type(stored) is self.simple_kind else self._decode(name, stored)
 
     def _note_use(self, name: str) -> None:
         """Record an item for a command that may wait for it, or may have to undo a change to it."""
@@ -323,8 +334,7 @@ class StoreView:
             if notes.lacks_generated and self.is_incomplete and form.has_generated:
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
         elif notes.has_unknown:  # only a newer release knows them, and a write must keep them
-            self.transaction.has_unknown = True
-            self.transaction.unknown.note((self.title, name), form, stored, value)
+            self.transaction.note_unknown((self.title, name), form, decode(stored), value)
         if not form.is_fixed:
             self.held[name] = value
         return value
@@ -374,6 +384,11 @@ class StoreView:
             self.enter()
         if not self.transaction.may_change():
             raise self.transaction.refuse(f"{self.title}[{name!r}]")
+        if self.retyped and self.overlay is not None and self.retyped & {name, self.title}:
+            raise TryAgain(
+                f"'{self.transaction.command}' was not executed: this release has another type "
+                f"for {self.title}[{name!r}], which it can store once all nodes run it"
+            )
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
 
@@ -381,14 +396,33 @@ class StoreView:
         """Like `ValueType.keep`, with constraints. Raises a CommandError that names the item."""
         try:
             stored = form.keep(value, before, self.transaction.is_write)
-            if self.transaction.has_unknown and form.classes:
-                return self.transaction.unknown.restore((self.title, name), form, stored, value)
-            return stored
+            is_on_stage = self.overlay is not None
+            return self._with_unknown(form, name, stored, value) if is_on_stage else stored
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
                 f"{self.transaction.command} cannot store {self.title}[{name!r}] as {form.title}: "
                 f"{explained(error)}"
             ) from None
+
+    def _with_unknown(self, form: ValueType, name: str, stored: Any, value: Any) -> Any:
+        """Add the fields of other releases to an encoded value; see `unknown_fields`."""
+        transaction, notes = self.transaction, self.transaction.fetching
+        is_assigned = form.is_fixed or name in self.set_names or name not in self.held
+        if not form.classes or not (is_assigned or transaction.has_unknown):
+            return stored
+        place = None if name in self.removed else (self.title, name)
+        before = (
+            None if place is None or place in transaction.unknown.by_place else self.found(name)
+        )
+        if before is not None:  # the write need not have fetched what it replaces
+            notes.has_unknown = False
+            with suppress(msgspec.ValidationError):
+                old = form.fetch(before, notes)
+                if notes.has_unknown or transaction.has_unknown:
+                    transaction.note_unknown(place, form, decode(before), old)
+        if not transaction.has_unknown:
+            return stored
+        return transaction.unknown.restored(place, form, stored, value)
 
     def settle(self) -> None:
         """Add the held values that have changed to `changes`. Raises CommandError."""

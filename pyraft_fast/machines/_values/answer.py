@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 from collections.abc import Generator
-from typing import Any, Final, TypeVar
+from functools import lru_cache
+from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
@@ -12,6 +14,7 @@ from pyraft_fast.errors import HandlerError, NoAnswer
 from pyraft_fast.future import AwaitableCall, Future
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.protocol._failures import subclasses_of
 
 logger = logging.getLogger(__name__)
 
@@ -49,8 +52,9 @@ class Answer(AwaitableCall[R_co]):
             answer = self.future.get(timeout)
         except NoAnswer:  # the caller may ask again
             raise
-        except BaseException:  # Ctrl-C, or a time limit that raises in a signal handler
+        except BaseException as error:  # also Ctrl-C, or a time limit in a signal handler
             self.cancel()
+            self._adapt(error)
             raise
         return self._take(answer)
 
@@ -70,10 +74,14 @@ class Answer(AwaitableCall[R_co]):
         self._is_awaited = True
         try:
             answer = yield from self.future.__await__()
-        except BaseException:
+        except BaseException as error:
             self.cancel()
+            self._adapt(error)
             raise
         return self._take(answer)
+
+    def _adapt(self, error: BaseException) -> None:
+        """The caller is about to get this error."""
 
     def _take(self, answer: Any) -> R_co:
         try:
@@ -83,6 +91,40 @@ class Answer(AwaitableCall[R_co]):
                 f"{_name(self.future)} ran, but it returned {answer!r:.100} and is declared to "
                 f"return {self._form.title} ({explained(error)}); correct its annotation"
             ) from None
+
+
+class AnswerInRollout(Answer[R_co]):
+    """The same from a machine with earlier classes, which may raise their own copy of an error.
+
+    So `v1.NotFound` also becomes the `NotFound` of the program's other `packages`.
+    """
+
+    __slots__ = ("packages",)
+
+    def __init__(self, packages: set[str], future: Future, form: ValueType) -> None:
+        super().__init__(future, form)
+        self.packages = packages
+
+    def _adapt(self, error: BaseException) -> None:
+        cause = error.__cause__ if isinstance(error, HandlerError) else None
+        kind = type(error if cause is None else cause)
+        alike = {
+            cls
+            for cls in subclasses_of(Exception)
+            if cls.__qualname__ == kind.__qualname__ and "wire" not in vars(cls)
+            and cls.__module__.partition(".")[0] in self.packages and not isinstance(error, cls)
+        }  # fmt: skip
+        if alike and kind.__module__.partition(".")[0] in self.packages:
+            with contextlib.suppress(TypeError):  # their layouts differ
+                object.__setattr__(
+                    error, "__class__", _joined(cast(Any, type(error)), frozenset(alike))
+                )
+
+
+@lru_cache(maxsize=256)
+def _joined(kind: Any, others: frozenset[type]) -> type:
+    members = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+    return type(kind.__name__, (kind, *others), members | {"wire": getattr(kind, "wire", None)})
 
 
 class WrongAnswer(HandlerError, msgspec.ValidationError):

@@ -75,7 +75,7 @@ cdef class MapCodec(Codec):
 cdef class Slot:
     cdef readonly object field
     cdef readonly Codec codec
-    cdef readonly str name, stored_name
+    cdef readonly str name, stored_name, shown_name
 
 
 cdef class RecordCodec(Codec):
@@ -86,6 +86,7 @@ cdef class RecordCodec(Codec):
     cdef object _rebuild, _class
     cdef bint _is_model, _is_renamed
     cdef list _slots
+    cdef readonly dict stored_names
     cdef dict _blank
     cdef tuple _names
 

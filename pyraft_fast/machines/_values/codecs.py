@@ -467,6 +467,7 @@ class Slot:
     def __init__(self, field: Any, codec: Codec) -> None:
         self.field, self.codec = field, codec
         self.name, self.stored_name = field.name, field.stored_name
+        self.shown_name = field.own_name or field.stored_name
 
 
 class RecordCodec(Codec):
@@ -489,6 +490,7 @@ class RecordCodec(Codec):
         self._names = tuple([field.name for field, _ in fields])
         self._blank = dict.fromkeys(self._names)
         self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
+        self.stored_names = {one.own_name: one.stored_name for one, _ in fields if one.own_name}
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]
@@ -516,10 +518,11 @@ class RecordCodec(Codec):
             if items[at] is UNSET:
                 is_short = is_short or slot.field.is_required or slot.field.has_default
                 continue
+            name = slot.shown_name if purpose.is_shown else slot.stored_name
             try:
-                data[slot.stored_name] = slot.codec.lower(items[at], purpose)
+                data[name] = slot.codec.lower(items[at], purpose)
             except ValidationError as error:
-                raise inside(error, f".{slot.stored_name}") from None
+                raise inside(error, f".{slot.shown_name}") from None
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default
@@ -575,7 +578,8 @@ class RecordCodec(Codec):
             if given.get(name, tag) != tag:
                 raise ValidationError(f"Invalid value {given[name]!r:.100} - at `$.{name}`")
         if getattr(getattr(self.cls, "__struct_config__", None), "forbid_unknown_fields", False):
-            for name in given.keys() - self.tag.keys() - {slot.stored_name for slot in self._slots}:
+            known = {*self.tag, *self.stored_names, *[slot.stored_name for slot in self._slots]}
+            for name in given.keys() - known:
                 raise ValidationError(f"Object contains unknown field `{name}`")
         if self.post_init is not None:
             try:
@@ -600,6 +604,8 @@ class RecordCodec(Codec):
         given = data if type(data) is dict and not self.is_array else self.by_name(data)
         # Stored data were decoded for this pass alone, so a dict with the right keys is reused.
         may_keep = purpose.is_stored and not self._is_renamed
+        if self.stored_names and (purpose.is_strict or not purpose.is_stored):
+            given = self._with_stored_names(given, purpose)
         fields, items = given, values_in_order(given, self._names) if may_keep else None
         if items is None:
             fields = self._blank.copy()
@@ -620,22 +626,34 @@ class RecordCodec(Codec):
             purpose.has_unknown = True
         return fields
 
+    def _with_stored_names(self, given: dict[str, Any], purpose: Purpose) -> dict[str, Any]:
+        """JSON, and a dict in place of an instance, may have the class's own names."""
+        taken = {slot.stored_name for slot in self._slots}
+        if not (purpose.is_text or given.keys() & (self.stored_names.keys() - taken)):
+            return given
+        return {self.stored_names.get(name, name): item for name, item in given.items()}
+
 
 def _fill(fields: dict[str, Any], field: Any, purpose: Purpose) -> None:
     purpose.lacks_default |= field.has_default
     purpose.lacks_generated |= field.is_generated
     if field.is_required:
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
-    if field.default is None:
+    if field.missing is not UNSET and not (purpose.is_text and field.default):
+        fields[field.name] = copy.deepcopy(field.missing)
+    elif field.default is None:
         del fields[field.name]
     else:
         fields[field.name] = field.default(fields)
 
 
 class Choice(Codec):
-    """A union in which some alternatives have parts. Several dataclasses get a tag."""
+    """A union in which some alternatives have parts. Several dataclasses get a tag.
 
-    def __init__(self, members: list[Codec]) -> None:
+    `names` has the tags that are not the names of their classes.
+    """
+
+    def __init__(self, members: list[Codec], names: dict[Codec, Any]) -> None:
         Codec.__init__(self)
         self.members = members
         self.tags: dict[Codec, dict[str, Any]] = {}
@@ -652,14 +670,14 @@ class Choice(Codec):
             (self._scalars if is_scalar else self._arrays if is_array else self.maps).append(member)
         for alike in (self._arrays, self.maps):
             for member in alike if len(alike) > 1 else ():
-                self._add_tag(member)
+                self._add_tag(member, names.get(member))
 
-    def _add_tag(self, member: Any) -> None:
+    def _add_tag(self, member: Any, name: str | None) -> None:
         if not isinstance(member, RecordCodec) or (
             not member.tag and (member.is_array or issubclass(member.cls, dict))
         ):
             raise TypeError("the alternatives look alike once they are stored")
-        tag = member.tag or {TAG: member.cls.__name__}
+        tag = member.tag or {TAG: name or member.cls.__name__}
         if tag in self.tags.values():
             raise TypeError("two alternatives have the same name")
         self.tags[member] = tag

@@ -16,6 +16,7 @@ from msgspec import inspect as kinds
 from pyraft_fast.machines._values import models, records
 from pyraft_fast.machines._values.codecs import (
     INNER_ARGUMENT,
+    SHOW,
     STORE,
     TAG,
     Anything,
@@ -172,7 +173,7 @@ class PydanticCodec(RecordCodec):
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
-        names = {field.name for field, _ in self.fields}
+        names = {one.stored_name for one, _ in self.fields if one.missing is msgspec.UNSET}
         if purpose.is_text or not names <= self.by_name(data).keys():
             return self._validated(data)
         fields = self.lift_fields(data, INNER_ARGUMENT)
@@ -183,7 +184,14 @@ class PydanticCodec(RecordCodec):
     def _validated(self, data: Any) -> Any:
         if isinstance(data, dict):
             data = {name: item for name, item in data.items() if name != TAG}
+            for field, codec in self.fields:
+                if field.missing is not msgspec.UNSET and _is_needed(self.cls, field.name):
+                    data.setdefault(field.name, plain(codec.lower(field.missing, SHOW)))
         return models.validated(self.cls.__pydantic_validator__, data)
+
+
+def _is_needed(cls: Any, name: str) -> bool:
+    return bool(models.fields_of(cls)[name].is_required())
 
 
 class Model(PydanticCodec):
@@ -193,7 +201,7 @@ class Model(PydanticCodec):
         if value.model_extra:
             data.update(EXTRAS.lower(value.model_extra, purpose))
         if purpose.is_call:
-            data[GIVEN] = sorted(value.model_fields_set)
+            data[GIVEN] = sorted(self.stored_names.get(one, one) for one in value.model_fields_set)
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         if not (isinstance(data, dict) and GIVEN in data):
@@ -207,11 +215,14 @@ class Model(PydanticCodec):
         if config.get("use_enum_values"):
             fields.update({name: models.without_enum(field) for name, field in fields.items()})
         if config.get("extra") == "allow":
-            extras = {key: data[key] for key in data if key not in (*fields, TAG, GIVEN)}
+            known = (*fields, *self.stored_names.values(), TAG, GIVEN)
+            extras = {key: data[key] for key in data if key not in known}
             object.__setattr__(made, "__pydantic_extra__", extras)
         if GIVEN in data:
             made.model_fields_set.clear()
-            made.model_fields_set.update(msgspec.convert(data[GIVEN], list[str]))
+            own = {stored: name for name, stored in self.stored_names.items()}
+            given = msgspec.convert(data[GIVEN], list[str])
+            made.model_fields_set.update(own.get(name, name) for name in given)
         if self.cls.__pydantic_post_init__:  # it sets private attributes, which are not stored
             derived = made.model_copy(deep=True)
             with contextlib.suppress(Exception):  # it checks new values, not stored ones
@@ -244,7 +255,7 @@ class Tagged(Choice):
     """
 
     def __init__(self, alternatives: dict[str, Codec], is_optional: bool) -> None:
-        super().__init__([])
+        super().__init__([], {})
         self._alternatives, self.is_foreign = alternatives, True
         self._pairs = {name: TupleCodec([Scalar(str), of]) for name, of in alternatives.items()}
         self.members = [*self._pairs.values(), *[Scalar(type(None))] * is_optional]

@@ -25,6 +25,7 @@ import msgspec
 
 from pyraft_fast._native._records import ModelMaker, new_object
 from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.stored import Stored
 
 COLLECTIONS: Final = {
     list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Collection: list,
@@ -48,6 +49,19 @@ class RecordField(NamedTuple):
     default: Callable[[dict[str, Any]], Any] | None = None  # given the fields before it
     has_default: bool = False  # a value stands in for the field if the data lack it
     is_generated: bool = False  # that value may differ each time, as with `uuid4`
+    own_name: str = ""  # if `Stored` has changed the name: the one that the class writes
+    missing: Any = msgspec.UNSET  # from `Stored`; it takes the default's place, except in JSON
+
+    def stored_as(self, stored: Stored | None) -> RecordField:
+        """This field with what a `Stored` says."""
+        field = self
+        if stored is not None and stored.name:
+            field = field._replace(stored_name=stored.name, own_name=self.stored_name)
+        if stored is not None and stored.missing is not msgspec.UNSET:
+            field = field._replace(
+                missing=stored.missing, is_required=False, has_default=True, is_generated=False
+            )
+        return field
 
 
 def is_frozen(cls: Any) -> bool:

@@ -28,6 +28,8 @@ class Traits:
         self.is_foreign = any(part.is_foreign or _has_own_tags(part) for part in parts)
         self.has_validators = has_validators or any(isinstance(r, PydanticCodec) for r in records)
         self.has_defaults = any(field.has_default for field in fields)
+        self.stated = {field.stored_name: field.own_name for field in fields if field.own_name}
+        self.dropped: set[str] = set()  # paths of removed fields to delete, such as ".lines[].note"
         self.has_generated = any(field.is_generated for field in fields)
         self.has_zones = kinds.DateTimeType in self.kinds
         # Equal keys may be written differently.

@@ -13,8 +13,9 @@ from typing import Annotated, Any, get_args, get_origin
 
 import msgspec
 
-from pyraft_fast.machines._values import constraints, models, records
+from pyraft_fast.machines._values import constraints, models, records, stored
 from pyraft_fast.machines._values.codecs import (
+    TAG,
     Anything,
     Checked,
     Choice,
@@ -40,7 +41,8 @@ from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS, underlyi
 
 
 class TreeBuilder:
-    """Builds one tree. Its methods raise TypeError for a type that cannot be stored.
+    """Builds one tree. Its methods raise TypeError for a type that cannot be stored, and
+    ValueError for a `Stored` that makes no sense.
 
     Without `has_checks` it ignores constraints. With `is_argument`, they include validators.
     """
@@ -84,6 +86,8 @@ class TreeBuilder:
         default: Any = msgspec.UNSET,
     ) -> Codec:  # fmt: skip
         """The metadata may also tell pydantic how to write a class that nobody knows."""
+        if stored.among([*metadata])[1]:
+            raise stored.misplaced()
         make = partial(self.build, hint)
         codec = _or_foreign(constraints.annotate(hint, metadata), make) if metadata else make()
         if not self._has_checks:
@@ -127,29 +131,42 @@ class TreeBuilder:
         for field in records.slots_of(cls):
             name, info = field.name, infos.get(field.name)
             if info is None:
-                fields.append((field, self.build(hints[name])))
+                own, how = stored.split(records.underlying(hints[name]))
+                inner = self.build(own if how else hints[name])
             else:  # pydantic keeps the `Annotated` of a field apart, and does not check a default
-                limits = () if constraints.is_converted(cls, name, info) else info.metadata
-                inner = self._annotated(info.annotation, info.metadata, limits, info.default)
-                fields.append((field, inner))
+                metadata, how = stored.among(info.metadata)
+                limits = () if constraints.is_converted(cls, name, info) else metadata
+                inner = self._annotated(info.annotation, metadata, limits, info.default)
+            fields.append((field.stored_as(how), inner))
+        if len({field.stored_name for field, _ in fields}) < len(fields):
+            raise ValueError(f"two fields of {cls.__name__} are stored under the same name")
         codec.set_fields(fields)
         codec.is_recursive = any(codec in child.walk(set()) for child in codec.children())
         return codec
 
-    def _union(self, hints: list[Any]) -> Codec:
+    def _union(self, given: list[Any]) -> Codec:
+        hints, hows = zip(*map(stored.split, given), strict=True)
         members = [*map(self.build, hints)]
+        names = {
+            member.bare: how.name for member, how in zip(members, hows, strict=True) if how
+        }  # fmt: skip
         try:
-            union = _merged([member.bare for member in members])
+            union = _merged([member.bare for member in members], names)
+            tags = getattr(union, "tags", {})
+            if any(tags.get(member) != {TAG: name} for member, name in names.items()):
+                raise stored.misplaced()
         except TypeError:
             named: dict[str, Codec] = {}
             for hint, member in zip(hints, members, strict=True):
                 bare = get_args(hint)[0] if get_origin(hint) is Annotated else hint
-                name = getattr(get_origin(bare) or bare, "__name__", "type")
+                name = names.get(member.bare) or getattr(
+                    get_origin(bare) or bare, "__name__", "type"
+                )
                 while name in named:  # as in `list[UUID] | list[str]`
                     name += "+"
                 named |= {} if hint is type(None) else {name: member.bare}
             union = Tagged(named, type(None) in hints)
-        return self._checked(union, constraints.union_check(hints, map(_checks, members)))
+        return self._checked(union, constraints.union_check([*hints], map(_checks, members)))
 
 
 def _checks(codec: Codec) -> list[Check]:
@@ -166,7 +183,7 @@ def _or_foreign(hint: Any, make: Callable[[], Codec]) -> Codec:
         raise
 
 
-def _merged(given: list[Codec]) -> Codec:
+def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     """One codec for the alternatives of a union. Raises TypeError if they look alike."""
     flat: list[Any] = [member for codec in given for member in getattr(codec, "members", [codec])]
     scalars = [member for member in flat if isinstance(member, Scalar)]
@@ -185,6 +202,6 @@ def _merged(given: list[Codec]) -> Codec:
         members[-1].is_foreign = any(scalar.is_foreign for scalar in scalars)
     if len(members) == 1:
         return members[0]
-    union: Choice = Choice(members)
+    union: Choice = Choice(members, names)
     are_models = len(union.maps) > 1 and all(isinstance(codec, Model) for codec in union.maps)
-    return ModelChoice(members) if are_models else union
+    return ModelChoice(members, names) if are_models else union

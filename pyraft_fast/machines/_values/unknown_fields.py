@@ -2,16 +2,21 @@
 
 Release 2 adds `note` to `Order`, and release 1 still runs on the leader, or is deployed again. When
 it ships an order, the note must stay. So a write remembers such fields for each object that it
-fetches, and stores them with it wherever it goes. A copy that takes the object's place, as from
-`dataclasses.replace`, gets them too.
+fetches. An object that it stores gets those of the first of these that exists:
+
+1. the same object;
+2. an object of its class with equal known fields, which the value no longer has, as after a copy;
+3. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE.
+
+Its position in a list counts for nothing. If Ann leaves, Bob must not inherit her `is_admin`.
 """
 
 from __future__ import annotations
 
+import logging
+from collections import defaultdict
 from collections.abc import Iterator
-from typing import Any, TypeAlias
-
-import msgspec
+from typing import Any, NamedTuple
 
 from pyraft_fast.machines._values.codecs import (
     ENCODE,
@@ -23,83 +28,137 @@ from pyraft_fast.machines._values.codecs import (
     RecordCodec,
     TupleCodec,
 )
-from pyraft_fast.machines._values.rare_codecs import Tagged
+from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.rare_codecs import GIVEN, Tagged
 from pyraft_fast.machines._values.value_type import ValueType
 
-Path: TypeAlias = tuple[Any, ...]
+logger = logging.getLogger(__name__)
+
+
+class Record(NamedTuple):
+    """An object with fields inside a value. `path` leads to it, as in ".lines[]"."""
+
+    path: str
+    codec: RecordCodec
+    data: Any
+    value: Any
+
+    @property
+    def unknown(self) -> dict[Any, Any]:
+        """What its data have besides its fields."""
+        known = [*self.codec.tag, *(field.stored_name for field, _ in self.codec.fields)]
+        if self.codec.is_array:  # such as a NamedTuple
+            return dict(enumerate(self.data[len(known) :], len(known)))
+        if getattr(self.value, "__pydantic_extra__", None) is not None:
+            return {}
+        return {name: item for name, item in self.data.items() if name not in (*known, TAG, GIVEN)}
+
+    @property
+    def contents(self) -> tuple[Any, bytes]:
+        """The same for records whose class and known fields are equal."""
+        return self.codec.cls, encode(self.codec.lower(self.value, ENCODE))
 
 
 class UnknownFields:
-    """The fields of another release in the values that one write has fetched."""
+    """The fields of another release in the values that one write has fetched.
+
+    A `place` is a store's title and an item's name.
+    """
 
     def __init__(self) -> None:
-        self._by_object: dict[int, tuple[Any, dict[Any, Any]]] = {}
-        self._by_path: dict[Path, Any] = {}
+        self.losses: dict[str, int] = defaultdict(int)  # by the path of the field
+        self.clear()
 
     def clear(self) -> None:
         """The write has ended."""
-        self._by_object, self._by_path = {}, {}
+        self.by_place: dict[Any, list[Record]] = {}
+        self._by_object: dict[int, Record] = {}
+        self._by_contents: dict[Any, list[Record]] = defaultdict(list)
 
-    def note(self, place: Path, form: ValueType, stored: bytes, value: Any) -> None:
-        """Remember the unknown fields of a value that was just decoded from `stored`."""
-        for path, codec, data, record in _records(
-            form.codec, msgspec.msgpack.decode(stored), value, place
-        ):
-            known = [*codec.tag, *(field.stored_name for field, _ in codec.fields)]
-            if codec.is_array:  # such as a NamedTuple
-                unknown = dict(enumerate(data[len(known) :], len(known)))
-            else:
-                unknown = {name: data[name] for name in data if name not in known and name != TAG}
-            if unknown and getattr(record, "__pydantic_extra__", None) is None:
-                self._by_object[id(record)], self._by_path[path] = (record, unknown), record
+    def note(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
+        """Remember the objects in a value that was just made from these decoded data."""
+        records = self.by_place[place] = [*records_in(form.codec, data, value)]
+        for record in records:
+            self._by_object[id(record.value)] = record
+            self._by_contents[record.contents].append(record)
 
-    def restore(self, place: Path, form: ValueType, stored: bytes, value: Any) -> bytes:
-        """Add them to a value that was just encoded as `stored`."""
-        tree = msgspec.msgpack.decode(stored)
-        records = list(_records(form.codec, tree, value, place))
-        present, has_grown = {id(record[3]) for record in records}, False
-        for path, _, data, instance in records:
-            before = self._by_path.get(path)
-            is_copy = type(before) is type(instance) and id(before) not in present
-            found = self._by_object.get(id(instance)) or (is_copy and self._by_object[id(before)])
-            for name, item in found[1].items() if found else ():
-                if isinstance(data, dict):
-                    data.setdefault(name, item)
-                elif name == len(data):
-                    data.append(item)
-                has_grown = True
-        return msgspec.msgpack.encode(tree) if has_grown else stored
+    def restore(self, place: Any, form: ValueType, data: Any, value: Any) -> Any:
+        """Add unknown fields to the decoded data of a value that replaces the one at `place`."""
+        records, before = [*records_in(form.codec, data, value)], self.by_place.get(place, [])
+        taken, own = {id(record.value) for record in records}, {*map(id, before)}
+        new = set()
+        for record in records:
+            source = self._by_object.get(id(record.value))
+            if source is None:
+                alike = self._by_contents.get(record.contents, ())
+                sources = [one for one in alike if id(one.value) not in taken]
+                sources.sort(key=lambda one: id(one) not in own)
+                sources += [] if record.path else [one for one in before[:1] if not one.path]
+                source = next((one for one in sources if one.codec.cls is record.codec.cls), None)
+            if source is None:
+                new.add(record.path)
+                continue
+            taken.add(id(source.value))
+            for name, item in source.unknown.items():
+                if isinstance(record.data, list):
+                    record.data.extend([item] * (name == len(record.data)))
+                elif f"{record.path}.{name}" not in form.traits.dropped:
+                    record.data.setdefault(name, item)
+        for record in before if new else ():
+            if record.path in new and id(record.value) not in taken:
+                self._count_losses(place, record)
+        return data
+
+    def _count_losses(self, place: Any, record: Record) -> None:
+        for name in record.unknown:
+            path = f"{place[0]}{record.path}.{name}"
+            count = self.losses[path] = self.losses[path] + 1
+            if count & (count - 1) == 0:
+                logger.warning(
+                    "a write has replaced a %s in %s[%r], and with it the field %r, which this "
+                    "release does not know (%d so far); to keep it, change the object in place",
+                    record.codec.cls.__name__, *place, name, count,
+                )  # fmt: skip
+
+    def restored(self, place: Any, form: ValueType, stored: bytes, value: Any) -> bytes:
+        """Like `restore`, for a value that was just encoded as `stored`."""
+        data = self.restore(place, form, decode(stored), value)
+        return stored if data == decode(stored) else encode(data)
 
 
-def _records(
-    codec: Codec, data: Any, value: Any, path: Path
-) -> Iterator[tuple[Path, RecordCodec, Any, Any]]:
+def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[Record]:
     """Walk decoded data and their value side by side, and yield each object with fields."""
     inner: Any = ()
     if isinstance(codec, Tagged):  # only the data are a pair of name and value
         if isinstance(pair := codec.member(data), TupleCodec):
-            inner = [("", pair.items[1], data[1], value)]
+            inner = [("[1]", pair.items[1], data[1], value)]
     elif isinstance(codec, Choice):
         inner = [("", codec.member(data), data, value)]
     elif isinstance(codec, RecordCodec):
-        yield path, codec, data, value
+        yield Record(path, codec, data, value)
         fields, get = codec.by_name(data), dict.get if isinstance(value, dict) else getattr
         inner = [
-            (field.name, child, fields[field.stored_name], get(value, field.name, None))
+            (
+                f".{field.stored_name}",
+                child,
+                fields[field.stored_name],
+                get(value, field.name, None),
+            )
             for field, child in codec.fields
             if field.stored_name in fields
         ]
     elif isinstance(codec, MapCodec):
-        pairs = zip(data.items(), value.values(), strict=False)
-        inner = ((key, codec.item, pair, item) for (key, pair), item in pairs)
+        pairs = zip(data.values(), value.values(), strict=False)
+        inner = (("[]", codec.item, *pair) for pair in pairs)
     elif isinstance(codec, TupleCodec):
-        inner = zip(range(len(data)), codec.items, data, value, strict=False)
+        steps = [f"[{at}]" for at in range(len(data))]
+        inner = zip(steps, codec.items, data, value, strict=False)
     elif isinstance(codec, ItemsCodec):
         data = codec.elements(data)
         if isinstance(value, (set, frozenset)):  # stored in another order
             members = {item: item for item in value}
             value = [members.get(codec.item.lift(item, ENCODE)) for item in data]
-        inner = ((at, codec.item, *pair) for at, pair in enumerate(zip(data, value, strict=False)))
+        inner = (("[]", codec.item, *pair) for pair in zip(data, value, strict=False))
     for step, child, part, item in inner:
         if isinstance(part, (dict, list)) and item is not None:
-            yield from _records(child, part, item, (*path, step))
+            yield from records_in(child, part, item, path + step)

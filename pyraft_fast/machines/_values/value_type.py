@@ -36,7 +36,7 @@ from pyraft_fast.machines._values.codecs import (
     mistakes_none,
     unescape_null,
 )
-from pyraft_fast.machines._values.messages import title_of
+from pyraft_fast.machines._values.messages import explained, title_of
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.traits import Traits
 from pyraft_fast.protocol.replies import Boolean
@@ -64,11 +64,12 @@ class ValueType:
         builder = tree.TreeBuilder(annotated is not None, is_argument)
         try:
             self.root = builder.build(kind if annotated is None else annotated)
-        except (TypeError, NameError) as error:
+        except (TypeError, NameError, ValueError) as error:
             raise ConfigError(f"{where}: {error}") from None
         self.codec, self.kind, self.title = self.root.bare, kind, title_of(kind)
         self.declared = self if declared in (None, kind) else ValueType(declared, where)
         traits = self.traits = Traits(self.codec, builder.has_validators)
+        _check_missing(where, traits)
         self.classes = traits.classes
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
         self.is_simple: bool = self.declared.kind in SIMPLE
@@ -237,8 +238,15 @@ class ValueType:
         return stored
 
     def fetch(self, stored: Any, purpose: Purpose = ENCODE) -> Any:
-        """The value that was stored, as a new object. `purpose` notes what was missing."""
-        return stored if self.is_simple else self.root.lift(decode(stored), purpose)
+        """The value that was stored, as a new object. `purpose` notes what was missing.
+
+        Another release may have stored it, as an `int` where this one has `int | None`.
+        """
+        if self.is_simple and (
+            type(stored) is self.kind or type(stored) not in (bytes, int, float)
+        ):
+            return stored
+        return self.root.lift(decode(stored) if type(stored) is bytes else stored, purpose)
 
     def completed(self, stored: Any) -> Any:
         """A stored value with every field in it, so that it depends on no default."""
@@ -247,6 +255,19 @@ class ValueType:
         purpose = noting()
         value = self.fetch(stored, purpose)
         return encode(self.root.lower(value, ENCODE)) if purpose.lacks_default else stored
+
+
+def _check_missing(where: str, traits: Traits) -> None:
+    for record in traits.records:
+        for field, codec in record.fields:
+            try:
+                if field.missing is not msgspec.UNSET:
+                    codec.lower(field.missing, STORE)
+            except (msgspec.ValidationError, TypeError) as error:
+                raise ConfigError(
+                    f"{where}: {record.cls.__name__}.{field.name} cannot have {field.missing!r} "
+                    f"where it is missing: {explained(error)}"
+                ) from None
 
 
 def noting() -> Purpose:

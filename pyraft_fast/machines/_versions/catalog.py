@@ -31,6 +31,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     complete: list[str] = []  # the fields whose values are known to have every default stored
     is_computed: bool = False  # the tables that are being converted have their values in a store
     former: list[int] = []  # checksums of the other schemas that this version has had
+    removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
 
     def but(self, **changes: Any) -> CatalogEntry:
         """A copy with some fields changed."""

@@ -3,6 +3,7 @@
 A release that adds `currency: str = "EUR"` to a dataclass finds accounts without that field. The
 leader goes through them between commands, and sends the completed values through the log. So even a
 default like `uuid4` is made once. Commands store complete values, and one pass is enough.
+The same pass deletes the removed fields that a class names in `drops`.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._limits import KIB
+from pyraft_fast.machines._values.codecs import ENCODE
+from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.lineage import Release
@@ -21,17 +24,18 @@ PAGE_BYTES: Final = 128 * KIB
 
 def _completed(form: ValueType, stored: bytes) -> Any:
     completed = form.completed(stored)
-    if completed != stored:
-        value, unknown = form.fetch(stored), UnknownFields()
-        unknown.note((), form, stored, value)
-        completed = unknown.restore((), form, completed, value)
-    return completed
+    if completed == stored and not form.traits.dropped:
+        return stored
+    value, unknown = form.fetch(stored), UnknownFields()
+    unknown.note((), form, decode(stored), value)
+    return unknown.restored((), form, encode(form.root.lower(value, ENCODE)), value)
 
 
-def fills(release: Release, field: str) -> Iterator[tuple[str, list[Any]]]:
-    """Pages for the step `fill`: a store's title, and the name, old and new value of some items.
+def fills(release: Release, field: str) -> Iterator[tuple[int, str, list[Any]]]:
+    """Pages for the step `fill`: the number of items so far, a store's title, and some items.
 
-    A page may be empty. The state may change between two pages.
+    Each item comes as its name, old value and new value. A page may be empty. The state may change
+    between two pages.
     """
     view = release.part_of(field)
     items: list[Any] = []
@@ -49,5 +53,5 @@ def fills(release: Release, field: str) -> Iterator[tuple[str, list[Any]]]:
             items += [name, stored, completed]
             size += len(name) + len(stored) + len(completed)
         if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
-            yield view.title, items
+            yield count, view.title, items
             items, size = [], 0

@@ -57,6 +57,7 @@ class MigrationDriver:
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
         self.is_switching = False
+        self.progress = ""  # of a job that the catalog does not show
 
     def start(self) -> None:
         """Do whatever is due, unless a job is running."""
@@ -69,7 +70,7 @@ class MigrationDriver:
         if self._job is not None and self._timer is not None:
             self._timer.cancel()
             self._job.close()
-            self._job = None
+            self._job, self.progress = None, ""
 
     def _resume(self) -> None:
         seconds = self._timer = None
@@ -80,7 +81,7 @@ class MigrationDriver:
             pass  # the next tick starts over from what the catalog says
         finally:
             if seconds is None:
-                self._job = None
+                self._job, self.progress = None, ""
             else:
                 self._timer = self._cluster.loop.call_later(seconds, self._resume)
 
@@ -114,6 +115,10 @@ class MigrationDriver:
             return self._submit(MIGRATE, "discard")
         if entry.converting and entry.is_computed:
             return self._submit(MIGRATE, "move", min(entry.converting), 2 * ITEMS_MAX)
+        if release is not None and lineage.awaited():
+            return None
+        if release is not None and not lineage.is_recorded(release) and self.is_shared(release):
+            lineage.examine()  # an earlier class may have filled a field that was empty
         if lineage.conflict or (release is not None and not self.is_shared(release)):
             release = None
         if entry.converting or lineage.transaction.store.level < LEVEL_MIN:
@@ -138,12 +143,14 @@ class MigrationDriver:
     def _complete(self, release: Release, field: str) -> Job:
         serial = self._lineage.entry.serial
         yield from self._fill(release, field)
-        is_new = field in release.with_generated and self._lineage.entry.serial != serial
-        yield from self._submit(MIGRATE, "filled", field, is_new)
+        has_changed = self._lineage.entry.serial != serial
+        yield from self._submit(MIGRATE, *self._lineage.filled(release, field, has_changed))
 
     def _fill(self, release: Release, field: str) -> Job:
         schema = self._lineage.entry.schema
-        for title, items in fills(release, field):
+        count = max(len(release.part_of(field).data), 1)
+        for done, title, items in fills(release, field):
+            self.progress = f"filling {field}: {min(done / count, 1):.0%}"
             if items:
                 yield from self._submit(MIGRATE, "fill", title, items)
             else:
@@ -174,6 +181,7 @@ class MigrationDriver:
         ):
             name = max(converters, key=lambda name: converters[name].left)
             converter, size = converters[name], 0
+            self.progress = f"converting {name} ahead: {converter.left:,} items left"
             items: list[Any] = []
             until = time.thread_time() + STEP_SECONDS
             while (
@@ -190,6 +198,7 @@ class MigrationDriver:
 
     def _migrate(self, migration: Migration) -> Job:
         lineage, release, is_small = self._lineage, migration.release, migration.is_small
+        self.progress = f"rehearsing version {release.version}"
         if is_small:
             fits = Migration(lineage, release).rehearse()
         else:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Callable
 from functools import cached_property
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
-from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES
+from pyraft_fast._commands.state.timer_holds import TIMER_FIELDS
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.machines.conversion import resume_conversion
 from pyraft_fast._native._keyspace import get_untracked
@@ -18,13 +22,17 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
+from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.schema import (
     TABLE,
     Labels,
     Schema,
+    Type,
     describe,
+    differences,
     labels_of,
     losses,
+    record_fields,
     relabelings,
     schema_of,
 )
@@ -58,7 +66,7 @@ class Release:
         methods = (*self.shape.methods.values(), *self.shape.timers.values())
         self.methods = {method.name: method for method in methods}
         self.tables: dict[str, StoredDict] = {
-            name: vars(machine)[name] for name in self.shape.tables
+            name: vars(machine)[self.shape.attribute(name)] for name in self.shape.tables
         }
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
         # The version that `migrate` was written for; 0 if it comes from a general base class.
@@ -66,7 +74,12 @@ class Release:
         stated = owner.get("machine_version", 0)
         is_own = owner.get("machine_name") == machine.machine_name and stated > 1
         self._migrate_version: int = stated if is_own else 0
-        forms = {**self.shape.fields, **{name: table.form for name, table in self.tables.items()}}
+        forms = self.shape.value_forms
+        self.dropped = {  # paths, with their fields
+            name + "[]" * (name in self.tables) + path: name
+            for name, form in forms.items()
+            for path in form.traits.dropped
+        }
         # The fields whose values may lack a default, and those where it is a generated one.
         self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
         self.with_generated = [name for name, form in forms.items() if form.has_generated]
@@ -93,10 +106,29 @@ class Release:
         return labels_of(self.shape)
 
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
-        """Why this class cannot read a field that was stored as an entry describes it."""
-        return losses(field, stored.schema[field], self.schema.get(field), may_grow) or relabelings(
-            field, stored.labels.get(field, {}), self.labels.get(field, {})
-        )
+        """Why this class cannot use a field that was stored as an entry describes it."""
+        if may_grow and self.machine._work.store.level >= LEVEL_MIN:
+            found = self.evolution(field, stored).losses
+        else:
+            found = losses(field, stored.schema[field], self.schema.get(field), may_grow)
+        labels = stored.labels.get(field, {}), self.labels.get(field, {})
+        return found or relabelings(field, *labels)
+
+    def evolution(self, field: str, stored: catalog.CatalogEntry) -> Evolution:
+        """How this class has changed a field that an entry describes, or has removed."""
+        form, old, new = self.shape.value_forms.get(field), stored.schema.get(field), self.schema
+        stated = self.shape.stated if form is None else form.traits.stated
+        found = Evolution(stored.removed, stated, self.dropped)
+        if old is None:
+            found.bring_back(field, new[field])
+        elif field in new:
+            found.compare_field(field, old, new[field])
+        elif self.version != stored.version or {*TIMER_FIELDS} <= _names_in(old):
+            found.losses += differences(field, old, None)
+        else:
+            came = {name: new[name] for name in new if name not in stored.schema}
+            found.remove("", field, old, came)
+        return found
 
     @cached_property
     def step_name(self) -> str:
@@ -107,7 +139,7 @@ class Release:
         kind = self.shape.kind
         sources = {name: step.source for name, step in self.shape.steps.items()}
         migrates = self.runs_migrate(self.version - 1)
-        outline = catalog.checksum([self.schema, sources, kind.machine_drops, migrates])
+        outline = catalog.checksum([self.schema, sources, self.shape.drops, migrates])
         return f"{MIGRATE} {kind.machine_name} {self.version} {outline:08x}"
 
     @cached_property
@@ -123,10 +155,15 @@ class Release:
         return {
             name: [
                 self.schema, self.labels, method.since, method.least, describe(method.answer.codec),
-                [describe(arg.form.codec) for arg in (*method.parameters, method.more) if arg],
+                [describe(form.codec) for form in method.forms],
+                *filter(None, [form.traits.stated for form in (*method.forms, method.answer)]),
             ]
             for name, method in self.methods.items()
         }  # fmt: skip
+
+
+def _names_in(described: Type) -> set[str]:
+    return {path.rpartition(".")[2] for path in record_fields("", described)}
 
 
 class Lineage:
@@ -141,6 +178,7 @@ class Lineage:
         self.conflict = ""  # why this program cannot use the state; see `examine`
         self._catalog = transaction.databases.enter(MACHINES).data
         self._fields = transaction.databases.enter(self.name).data
+        self.awaited: Callable[[], str] = str  # a machine whose migration may fill this new one
         self.migration: Any = None  # that this node has prepared as the leader
         self._stored: bytes | None = None
         self._entry = catalog.CatalogEntry()
@@ -177,9 +215,9 @@ class Lineage:
     def _kept_fields(self, release: Release) -> set[str]:
         """The fields that a class takes over from the catalog's entry without a converter."""
         entry, shape = self._entry, release.shape
-        replaced = {*shape.steps, *shape.kind.machine_drops}
+        replaced = {*shape.steps, *shape.drops}
         names = entry.schema.keys() - (replaced if release.version != entry.version else ())
-        return {name for name in names if not release.losses(name, entry)}
+        return {name for name in names & release.schema.keys() if not release.losses(name, entry)}
 
     def _kept_defaults(self, release: Release) -> dict[str, Any]:
         """The stored form of the defaults that a class cannot change any more."""
@@ -205,8 +243,38 @@ class Lineage:
         }
         if entry.version == release.version:
             latest = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
-            found["former"] = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
+            former = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
+            # Earlier classes could not read what a retyped field is going to hold.
+            found["former"] = [at for at in former if at < 0] if self._retyped(release) else former
+        if self.transaction.store.level >= rules.REMOVED_FIELDS:
+            found["removed"] = self._removed(release)
         return found
+
+    def _removed(self, release: Release) -> Schema:
+        """The fields whose data stay while a class is in charge that does not declare them."""
+        entry, shape = self._entry, release.shape
+        removed = dict(entry.removed)
+        for name in entry.schema:
+            if self.holds(name, entry.schema):
+                removed |= release.evolution(name, entry).removed
+        gone = {*release.schema}.union(*(record_fields(*pair) for pair in release.schema.items()))
+        replaced = [*shape.steps, *shape.drops] if release.version != entry.version else []
+        return {
+            path: described
+            for path, described in removed.items()
+            if path not in gone and re.split(r"[.[]", path)[0] not in replaced
+        }
+
+    def _retyped(self, release: Release) -> set[str]:
+        """The empty fields to which a class gives a type that does not include their old one."""
+        entry = self._entry
+        if entry.version != release.version or self._is_former(release):
+            return set()
+        names = entry.schema.keys() & release.schema.keys()
+        return {name for name in names if release.losses(name, entry)}
+
+    def _is_former(self, release: Release) -> bool:
+        return catalog.checksum([release.schema, release.labels]) in self._entry.former
 
     def is_recorded(self, release: Release) -> bool:
         """Whether the catalog describes this very class."""
@@ -218,7 +286,15 @@ class Lineage:
 
     def incomplete(self, release: Release) -> list[str]:
         """The fields that are due to be completed for the class in charge; see `completion`."""
-        return [name for name in release.with_defaults if name not in self.entry.complete]
+        dropping = [release.dropped[path] for path in self.entry.removed if path in release.dropped]
+        return [
+            name for name in release.with_defaults if name not in self.entry.complete
+        ] + dropping
+
+    def filled(self, release: Release, field: str, has_changed: bool) -> list[Any]:
+        """The step that ends the completion of a field, with its arguments."""
+        dropped = [path for path in self.entry.removed if release.dropped.get(path) == field]
+        return ["filled", field, has_changed and field in release.with_generated, *dropped]
 
     def overruled_defaults(self) -> list[str]:
         """The single values that were never set, and keep another default than their class has."""
@@ -285,7 +361,7 @@ class Lineage:
         """The version, schema and labels of the state, as far as they are known."""
         release = self.releases.get(self.version)
         labels = self.entry.labels or (release.labels if release else {})
-        return catalog.CatalogEntry(self.version, self.schema, labels=labels)
+        return self.entry.but(version=self.version, schema=self.schema, labels=labels)
 
     def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""
@@ -302,14 +378,20 @@ class Lineage:
             return
         found = [f"{name} is still being converted" for name in entry.converting
                  if name not in release.shape.steps]  # fmt: skip
-        is_former = catalog.checksum([release.schema, release.labels]) in entry.former
-        for name in () if is_former else entry.schema:
-            found += self._losses(release, name)
+        if not self._is_former(release):
+            found += [loss for name in entry.schema for loss in self._losses(release, name)]
+            for name in release.schema.keys() & entry.removed.keys():
+                found += release.evolution(name, entry).losses
+        retyped = self._retyped(release)
+        release.machine._fields.retyped = retyped - release.tables.keys()
+        for name, table in release.tables.items():
+            table.retyped = {table.title} if name in retyped else set()
         if found:
+            advice = "For any other change," if "Stored(" in found[0] else "Undo the change, or"
             self.conflict = (
                 f"{self.name} was stored with other fields than this program's version {version} "
-                f"has: {'; '.join(found[:3])}. Undo the change, or make it version {version + 1} "
-                "with a migration"
+                f"has: {'; '.join(found[:3])}. {advice} make it version {version + 1} with a "
+                "migration"
             )
 
     def _losses(self, release: Release, field: str) -> list[str]:
@@ -351,6 +433,11 @@ class Lineage:
         version = self.version or release.version
         if version != release.version:
             raise self.mismatch(method.name, release.version, version)
+        if awaited := self.awaited():
+            raise TryAgain(
+                f"'{method.name}' was not executed: {self.name} is new, and waits for the "
+                f"migration of {awaited}"
+            )
         if method.is_write:
             self.check_writable(method.name)
         return self.admit_pin(release, method, called)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
+
+import msgspec
 
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
@@ -27,6 +30,9 @@ from pyraft_fast.machines._versions.schema import (
 ITEMS_MAX: Final = 2000  # that one log entry migrates, loads or deletes
 SMALL_BYTES_MAX: Final = MIB
 CHUNK_BYTES: Final = 128 * KIB
+COMMAND_OF: Final[Any] = msgspec.msgpack.Decoder(
+    msgspec.defstruct("Call", [("command", str)])
+).decode
 
 
 def swap(databases: Databases, one: str, other: str) -> None:
@@ -59,7 +65,7 @@ class Migration:
         self._lineage = lineage
         self._transaction = lineage.transaction
         self._steps = release.shape.steps
-        self._drops = release.shape.kind.machine_drops
+        self._drops = release.shape.drops
         self._stored = lineage.described if stored is None else stored
         self._schema = self._stored.schema
         self.release = release
@@ -149,7 +155,7 @@ class Migration:
             if old - new and old & new:
                 raise CommandError(
                     f"drops=[{name!r}] would delete all of {name}, not just {min(old - new)}. "
-                    f"Take it out of drops, and {self._remedy(name)}"
+                    f"Write drops=[{min(old - new)!r}] instead"
                 )
 
     def _remedy(self, name: str) -> str:
@@ -183,8 +189,13 @@ class Migration:
                 raise TooManyItems
             own = self.release.machine._fields.key
             if is_alone and any(view.changes and view.key != own for view in transaction.parts):
-                raise CommandError("`migrate` cannot walk a large table and change other machines")
+                raise CommandError(
+                    f"`migrate` cannot walk more than {ITEMS_MAX:,} items and change other "
+                    "machines; keep the dict, and move its items with a write that takes a few "
+                    "hundred at a time"
+                )
             self._check_losses()  # every time: a table may have been empty at the rehearsal
+            self._check_timers()
             if commits:
                 transaction.commit()
                 is_done = transaction.captured is None
@@ -238,7 +249,28 @@ class Migration:
                 else:
                     is_replaced = _is_replaced(fields, name)
                 if not is_replaced:
-                    raise CommandError(f"{loss}; {self._remedy(name)}")
+                    raise CommandError(
+                        loss if "Stored(" in loss else f"{loss}; {self._remedy(name)}"
+                    )
+
+    def _check_timers(self) -> None:
+        """Refuse to let a timer's 50 euros arrive at a write that takes cents now."""
+        shape = self.release.shape
+        kept = {name for name, method in shape.methods.items() if method.since <= self.source}
+        for field in sorted(shape.timers.keys() - {*self._steps, *self._drops}):
+            table = self.release.tables[field]
+            waiting = Counter(
+                COMMAND_OF(stored).command
+                for key, stored in table.data.pairs()
+                if not _is_replaced(table, key)
+            )
+            for command in sorted(waiting.keys() - kept):
+                advice = f"mark it since={self.source} if its arguments mean the same"
+                raise CommandError(
+                    f"{waiting[command]:,} of the timers in {table.title} wait for {command!r} of "
+                    f"version {self.source}; {advice if command in shape.methods else 'keep it'}, "
+                    f"or change them with @converts({shape.attribute(field)!r})"
+                )
 
     def compute(self, items_max: int) -> dict[str, Any]:
         """`run` on the stage. Returns the converted values that were not sent yet, by table."""

@@ -40,12 +40,14 @@ class Registry(MachineVersions):
         self.lineages: dict[str, Lineage] = {}
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}
+        self._has_versions = False
         self.is_driven = True  # a test cluster uses `entries_at_once` instead
 
     def add(self, lineage: Lineage) -> None:
         """Register a machine. The dicts are replaced, since the serving thread may walk them."""
         names = [name for release in lineage.releases.values() for name in release.methods]
         self.lineages = {**self.lineages, lineage.name: lineage}
+        self._has_versions |= lineage.newest.version > 1
         self._owners = {**self._owners, **dict.fromkeys(names, lineage)}
 
     def attach(self, cluster: MigrationHost) -> None:
@@ -90,12 +92,33 @@ class Registry(MachineVersions):
             for name in sorted(unclaimed)
             if any(store.data for store in catalog.stores_of(databases, name))
         ]
+        found += [
+            f"{name}.{field} is no longer declared, and its data stay; to delete them, give the "
+            f"class version={lineage.version + 1} and drops=[{field!r}]"
+            for name, lineage in self.lineages.items()
+            for field in lineage.entry.removed
+            if "." not in field and field not in lineage.newest.schema
+        ]
         return found + [
             f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
             "assign it in a write or in `migrate`"
             for name, lineage in self.lineages.items()
             for field in lineage.overruled_defaults()
         ]
+
+    def awaited_by(self, lineage: Lineage) -> str:
+        """If a machine is new, another whose `migrate` is due and may fill it. Otherwise ""."""
+        if lineage.entry.version or lineage.next or lineage.name in OURS:
+            return ""
+        for name, other in self.lineages.items() if self._has_versions else ():
+            due = [one for at, one in other.releases.items() if 0 < other.version < at]
+            if any(release.runs_migrate(other.version) for release in due):
+                return name
+        return ""
+
+    def in_order(self) -> list[Lineage]:
+        """The machines, with those last that wait for another."""
+        return sorted(self.lineages.values(), key=lambda lineage: bool(lineage.awaited()))
 
     def watch_timers(self, changed: Callable[[], object]) -> None:
         self._transaction.on_timers = changed
@@ -141,6 +164,13 @@ class Registry(MachineVersions):
             "of this program; they fail and are kept until it is back or they are cancelled"
             for name, (command, count) in self._read_timers(lambda table: table.orphans())
         }
+
+    def misfit_timers(self) -> list[str]:
+        """The timers that would fail before their write begins. It reads all of them."""
+        return [
+            f"{count:,} of the timers in {name} would fail: {why}"
+            for name, (why, count) in self._read_timers(lambda table: table.misfits().items())
+        ]
 
     def timer_counts(self, is_strict: bool = False) -> list[dict[str, Any]]:
         return [
@@ -249,12 +279,14 @@ class Registry(MachineVersions):
             elif current is not None and lineage.incomplete(current):
                 field = lineage.incomplete(current)[0]
                 yield from _fill_entries(lineage, current, field)
-                yield step_words(lineage, MIGRATE, "filled", field, lineage.entry.serial != serial)
+                step = lineage.filled(current, field, lineage.entry.serial != serial)
+                yield step_words(lineage, MIGRATE, *step)
             elif release is not None:
                 migration = Migration(lineage, release)
                 for field in migration.prefilled:
                     yield from _fill_entries(lineage, release, field)
-                migration.rehearse(0)
+                if not migration.rehearse():  # a cluster would run it on a forked copy
+                    migration.run(0, commits=False, is_alone=True)
                 lineage.migration, entry = (
                     migration,
                     catalog.CatalogEntry(**lineage.record(release)),
@@ -266,6 +298,30 @@ class Registry(MachineVersions):
                 return
             if lineage.entry.serial == serial:
                 raise CommandError(f"{lineage.name}: no majority took the migration")
+
+    def _doing(self, name: str, entry: catalog.CatalogEntry) -> str:
+        """The progress of a machine's migration or completion. Only the leader knows all of it."""
+        doing = [f"converting {field}: {at / END:.0%}" for field, at in entry.converting.items()]
+        doing += [self._drivers[name].progress] if name in self._drivers and not doing else []
+        doing = [*filter(None, doing)] or ["freeing old data"] * bool(entry.spare)
+        return "read-only while it runs" if entry.is_frozen else ", ".join(doing)
+
+    def standing(self) -> dict[str, str]:
+        failed, doing, waiting = [], [], []
+        for name, lineage in self.lineages.items():
+            entry, newest = lineage.entry, lineage.newest
+            failed += [f"{name}: {entry.problem}"] if entry.problem else []
+            doing += [f"{name}: {text}"] if (text := self._doing(name, entry)) else []
+            methods = newest.shape.methods.values()
+            if awaited := lineage.awaited():
+                waiting.append(f"{name} waits for the migration of {awaited}")
+            elif lineage.next and all(
+                lineage.active < one.since or lineage.refusal(one.name) for one in methods
+            ):
+                waiting.append(f"{name} waits for its migration to version {newest.version}")
+        found = {"migrations_failed": failed, "migrations": doing, "machines_waiting": waiting}
+        found["machines_refused"] = self.conflicts()
+        return {name: " ".join("; ".join(texts).split()) for name, texts in found.items()}
 
     def report(self) -> dict[str, Any]:
         """The reply to RAFT.VERSIONS."""
@@ -281,10 +337,6 @@ class Registry(MachineVersions):
             shared = set.intersection(
                 *({(at, offer.code) for at, offer in known.items()} for known in offers.values())
             )
-            doing = [
-                f"converting {field}: {at / END:.0%}" for field, at in entry.converting.items()
-            ]
-            doing += ["freeing old data"] if entry.spare else []
             conflict = self.lineages[name].conflict if name in self.lineages else ""
             machines[name] = {
                 "version": version,
@@ -294,7 +346,7 @@ class Registry(MachineVersions):
                     if store.number != name
                 ),
                 "nodes": usable,
-                "migration": "read-only while it runs" if entry.is_frozen else ", ".join(doing),
+                "migration": self._doing(name, entry),
                 "problem": entry.problem or conflict,
                 "backup": entry.backup,
             }  # fmt: skip
@@ -302,6 +354,6 @@ class Registry(MachineVersions):
 
 
 def _fill_entries(lineage: Lineage, release: Release, field: str) -> Iterator[list[Any]]:
-    for title, items in fills(release, field):
+    for _, title, items in fills(release, field):
         if items:
             yield step_words(lineage, MIGRATE, "fill", title, items)

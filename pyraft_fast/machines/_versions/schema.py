@@ -48,7 +48,7 @@ def stored_type(form: ValueType) -> Type:
     An `int` is stored as it is, but as msgpack if a NewType, alias or type variable stands for it.
     """
     found = describe(form.codec)
-    is_wrapped = _is_bare(found) and not form.is_simple
+    is_wrapped = is_bare(found) and not form.is_simple
     return {f"NewType of {name}": {} for name in found} if is_wrapped else found
 
 
@@ -171,7 +171,7 @@ def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) 
 def losses(where: str, old: Type, new: Type | None, may_grow: bool = True) -> list[str]:
     """`differences` for a whole field, where an `int` is not stored like an `int | None`."""
     found = list(differences(where, old, new, may_grow))
-    if not found and new is not None and _is_bare(old) != _is_bare(new):
+    if not found and new is not None and is_bare(old) != is_bare(new):
         return list(differences(where, old, new, may_grow=False))
     return found
 
@@ -186,6 +186,7 @@ def record_fields(where: str, described: Type) -> set[str]:
     return found
 
 
-def _is_bare(field: Type) -> bool:
+def is_bare(field: Type) -> bool:
+    """Whether a field's values are stored as they are, and not as msgpack."""
     values = field[TABLE]["[]"] if TABLE in field else field
     return " ".join(values) in ("str", "int", "float", "bool", "bytes")

@@ -99,11 +99,12 @@ class MigrationSteps:
             view.update(items[::3])
         return self._entry
 
-    def filled(self, field: str, has_generated: bool) -> CatalogEntry:
+    def filled(self, field: str, has_generated: bool, *dropped: str) -> CatalogEntry:
         """Record that a field is complete. Readers of changes have yet to see generated values."""
         if has_generated and self._transaction.feed is not None:
             self._transaction.feed.replaced()
-        return self._entry.but(complete=sorted({*self._entry.complete, field}))
+        removed = {path: kind for path, kind in self._entry.removed.items() if path not in dropped}
+        return self._entry.but(complete=sorted({*self._entry.complete, field}), removed=removed)
 
     # Converting in place; see `conversion`
 

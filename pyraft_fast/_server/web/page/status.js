@@ -236,7 +236,9 @@ class MachineView {
 
 const machineViews = new Map();
 
-function showMachines({ machines }) {
+function showMachines({ machines, migrations }) {
+  byId("migrations").hidden = !migrations;
+  byId("migrations").textContent = `In progress: ${migrations}`;
   byId("programs").hidden = !machines.length;
   for (const machine of machines) {
     if (!machineViews.has(machine.name)) {

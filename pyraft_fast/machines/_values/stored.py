@@ -1,0 +1,56 @@
+"""`Stored`, which lets a class change while its stored data stay as they are."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated, Any, get_args, get_origin
+
+from msgspec import UNSET
+
+
+@dataclass(frozen=True, eq=False, kw_only=True)
+class Stored:
+    """How a field is stored, so that releases before and after a change can share the data.
+
+        subject: Annotated[str, Stored(name="title")]       # it was called `title`
+        channel: Annotated[str, Stored(missing="mail")]     # values without it get this
+        pet: Annotated[Dog, Stored(name="Hound")] | Cat     # the class was called `Hound`
+
+    It applies to the fields of records and of machines, and to the classes in a union.
+    """
+
+    name: str | None = None
+    missing: Any = UNSET
+
+    def __post_init__(self) -> None:
+        if self.name is not None and not (isinstance(self.name, str) and self.name.isidentifier()):
+            raise TypeError(f"Stored(name=...) takes a field's former name, not {self.name!r}")
+
+
+def split(hint: Any) -> tuple[Any, Stored | None]:
+    """An annotation without its outermost `Stored`, and that `Stored`."""
+    if get_origin(hint) is not Annotated:
+        return hint, None
+    bare, *metadata = get_args(hint)
+    rest, stored = among(metadata)
+    if stored is None:
+        return hint, None
+    parts = bare, *rest
+    return (Annotated[parts] if rest else bare), stored
+
+
+def among(metadata: list[Any]) -> tuple[list[Any], Stored | None]:
+    """The same for the metadata of an annotation. Two are merged."""
+    found = [one for one in metadata if isinstance(one, Stored)]
+    name = next((one.name for one in found if one.name), None)
+    missing = next((one.missing for one in found if one.missing is not UNSET), UNSET)
+    rest = [one for one in metadata if not isinstance(one, Stored)]
+    return rest, Stored(name=name, missing=missing) if found else None
+
+
+def misplaced() -> ValueError:
+    """The error for a `Stored` that would have no effect."""
+    return ValueError(
+        "Stored(...) belongs around the whole type of a field, as in Annotated[str | None, "
+        "Stored(...)], or around one of several classes in a union"
+    )

@@ -1,0 +1,146 @@
+"""The changes to a stored type that need no migration, and the advice for those that do.
+
+A field may be removed, because its data stay as those of an unknown field. A type may be widened.
+But if `title` vanishes and `subject` appears with the same type, that is probably a rename. If it
+were accepted, every subject would seem empty.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from pyraft_fast.machines._versions.schema import OPTIONAL, TABLE, Type, differences, is_bare
+
+KEYS: Final = ".keys()"
+WRAPPED: Final = "NewType of "
+PYTHON_NAMES: Final = {
+    "str", "int", "float", "bool", "bytes", "None", "Any", "Decimal", "UUID", "datetime", "date",
+}  # fmt: skip
+
+
+class Evolution:
+    """Compares stored types with those of a class.
+
+    `earlier` has the fields that were removed before, by path. `stated` are the names that the
+    class gives with `Stored`, and `dropped` the paths in its `drops`.
+    """
+
+    def __init__(
+        self, earlier: Mapping[str, Type], stated: Collection[str], dropped: Collection[str]
+    ) -> None:
+        self._earlier, self._stated, self._dropped = earlier, stated, dropped
+        self.losses: list[str] = []  # why the class cannot use the data, each with its advice
+        self.removed: dict[str, Type] = {}  # by path
+        self.notes: list[str] = []  # new values that the earlier release cannot read
+
+    def compare_field(self, name: str, old: Type, new: Type) -> None:
+        """Compare a whole field of a machine."""
+        is_raw = [is_bare(one) and "bytes" in _values(one) for one in (old, new)]
+        if is_raw[0] != is_raw[1]:  # other values are told apart by not being bytes
+            self.losses += differences(name, old, new, may_grow=False)
+        else:
+            self._compare(name, old, new)
+
+    def _compare(self, where: str, old: Type, new: Type) -> None:
+        if where.endswith(KEYS):  # a key is found by its text
+            self.losses += differences(where, old, new)
+            return
+        old, new = _unwrapped(old), _unwrapped(new)
+        if "typeddict" in old and "record" in new:  # see `differences`
+            old = {name: old[name] for name in old if name != "typeddict"} | {
+                "record": new["record"]
+            }
+        gone = [name for name in old if name not in new and (name != "int" or "float" not in new)]
+        came = [name for name in new if name not in old]
+        if gone:
+            self.losses.append(
+                f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
+                + _class_advice(gone[0], came[0] if came else "")
+            )
+            return
+        if came:
+            self.notes.append(f"{where} can be {' | '.join(came)}")
+        for name in filter(new.__contains__, old):
+            if name.startswith("record"):
+                self._compare_record(where, old[name], new[name])
+            elif old[name].keys() != new[name].keys():
+                self.losses += differences(where, {name: old[name]}, new)
+            else:
+                for part, inner in old[name].items():
+                    self._compare(where + part, inner, new[name][part])
+
+    def _compare_record(self, where: str, old: Type, new: Type) -> None:
+        stored, declared = _by_name(old), _by_name(new)
+        came = {part: inner for part, inner in declared.items() if part not in stored}
+        for part, inner in stored.items():
+            if part in declared:
+                self._compare(where + part, inner, declared[part])
+            elif part.startswith("["):  # stored by position
+                self.losses.append(f"{where}{part} is stored, but no longer declared")
+            elif self.remove(where, part, inner, came) and part in old:
+                self.notes.append(f"{where}{part} is left out, though it had no default")
+        for part, inner in came.items():
+            self.bring_back(where + part, inner)
+            if part in new:
+                self.losses.append(
+                    f"{where}{part} is declared, but not stored; say what the stored values get, "
+                    f"as in `{_line(part, inner, 'missing=...')}`"
+                )
+
+    def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type]) -> bool:
+        """Note that a field has vanished, unless one that `came` may be the same."""
+        for other, new in () if where + part in self._dropped else came.items():
+            is_known = other.removeprefix(".") in self._stated or where + other in self._earlier
+            if not is_known and self._fits(old, new):
+                names = [f'name="{name.removeprefix(".")}"' for name in (part, other)]
+                self.losses.append(
+                    f"{where}{part} is stored, but no longer declared. If it was renamed, declare "
+                    f"`{_line(other, new, names[0])}`; if that is another field, "
+                    f"`{_line(other, new, names[1])}`"
+                )
+                return False
+        self.removed[where + part] = old
+        return True
+
+    def bring_back(self, path: str, new: Type) -> None:
+        """Check a new field against the data that a removed one has left under its name."""
+        if path in self._earlier and not self._fits(self._earlier[path], new):
+            name = re.split(r"[.]", path)[-1]
+            line = _line(name, new, f'name="{name}2"')
+            self.losses.append(
+                f"{path} still holds the {' | '.join(self._earlier[path])} of a removed field; "
+                f"store the new one apart, with `{line}`"
+            )
+
+    def _fits(self, old: Type, new: Type) -> bool:
+        trial = Evolution({}, (), ())
+        trial.compare_field("", old, new)
+        return not (trial.losses or trial.removed)
+
+
+def _values(field: Type) -> Type:
+    return field[TABLE]["[]"] if TABLE in field else field
+
+
+def _unwrapped(described: Type) -> Type:
+    return {name.removeprefix(WRAPPED): parts for name, parts in described.items()}
+
+
+def _by_name(parts: Type) -> dict[str, Type]:
+    return {part.removesuffix(OPTIONAL): inner for part, inner in parts.items()}
+
+
+def _line(part: str, described: Type, argument: str) -> str:
+    """The declaration of a field with a `Stored`. Dots stand for a type that has parts."""
+    title = " | ".join(described) if described.keys() <= PYTHON_NAMES else "..."
+    return f"{part.rpartition('.')[2]}: Annotated[{title}, Stored({argument})]"
+
+
+def _class_advice(old: str, new: str) -> str:
+    """For alternatives such as "record Hound" and "record Dog"."""
+    (kind, _, former), (other, _, name) = old.partition(" "), new.partition(" ")
+    if not (former and name and kind == other and kind in ("record", "tuple")):
+        return ""
+    return f'; if the class was renamed, declare `Annotated[{name}, Stored(name="{former}")]`'
