@@ -5,7 +5,7 @@ name in CONFIG. The command line, CONFIG and the tables in docs/settings.md are 
 these, and the consensus process gets the same record. So a value is checked by the same rule
 wherever it comes from.
 """
-# Annotations are values here, so this module does not postpone them.
+# Annotations are not postponed here, so that help(RaftNode) shows types rather than strings.
 
 import contextlib
 import os
@@ -13,7 +13,7 @@ import re
 import resource
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, MISSING, dataclass, field, fields
-from typing import Annotated, Any, Final, NamedTuple, get_type_hints
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast import common
 from pyraft_fast._config.address import (
@@ -301,6 +301,15 @@ class Setting(NamedTuple):
     secret: bool = False
 
 
+def _setting(usage: str, *details: Any, default: object = None, **options: Any) -> Any:
+    """Declare a field of `Settings`. `usage` is its flag and placeholder, as in "--dir FOLDER".
+
+    The other arguments are the remaining fields of `Setting`.
+    """
+    flag, _, value = usage.partition(" ")
+    return field(default=default, metadata={"setting": Setting(flag, value, *details, **options)})
+
+
 @dataclass(repr=False)  # it holds passwords
 class Settings:
     """The arguments of `RaftNode`. Raises ConfigError for invalid values.
@@ -308,577 +317,389 @@ class Settings:
     `folder` is made absolute, and this node is removed from `ensemble`.
     """
 
-    nid: Annotated[
-        str,
-        Setting(
-            "-i",
-            "ID",
-            "the node's id (default: that of the data in its folder, or else the address); "
-            "HOSTNAME names a new node after its machine",
-            check_nid,
-        ),
-    ]
-    addr: Annotated[
-        str,
-        Setting(
-            "-a",
-            "IP:PORT",
-            "address at which clients and nodes reach this node; port + 1 is for nodes. :PORT "
-            "uses the machine's outward-facing address",
-            read_address,
-        ),
-    ]
-    ensemble: Annotated[
-        Mapping[str, str] | None,
-        Setting(
-            "-e",
-            "LIST",
-            "other members, separated by commas: [ID/]HOST:PORT (a name may resolve to several)",
-            _members,
-        ),
-    ] = None
+    nid: str
+    addr: str
+    ensemble: Mapping[str, str] | None = _setting(
+        "-e LIST",
+        "other members, separated by commas: [ID/]HOST:PORT (a name may resolve to several)",
+        _members,
+    )
     peer: bool = False  # from pyraft, which used the same class for peers
     worker: Any = None  # a Worker in place of the default handler tables
-    overwrite_peer: Annotated[
-        bool, Setting("-o", "", "take over the id when a member with another address holds it")
-    ] = False
+    overwrite_peer: bool = _setting(
+        "-o", "take over the id when a member with another address holds it", default=False
+    )
     _: KW_ONLY
-    expect: Annotated[
-        int | None,
-        Setting(
-            "--expect",
-            "N",
-            "number of founding nodes, if a name in -e resolves to several",
-            number(1, MEMBERS_MAX, "nodes"),
-        ),
-    ] = None
-    folder: Annotated[
-        str, Setting("--dir", "FOLDER", "folder for the log and the snapshots", _folder, "dir")
-    ] = "."
-    bind: Annotated[
-        str | None,
-        Setting(
-            "--bind",
-            "HOSTS",
-            "addresses to listen on, if not the advertised one; -::1 means ::1 if it exists",
-            _binds,
-            "bind",
-        ),
-    ] = None
-    reads: Annotated[
-        str,
-        Setting(
-            "--reads",
-            "LEVEL",
-            "how current reads are: linearizable, lease, local or max-age:MS; connections may "
-            "choose with CLIENT CONSISTENCY",
-            lambda value: str(parse_level(_text(value))),
-            "raft-reads",
-        ),
-    ] = "linearizable"
-    fsync: Annotated[
-        str,
-        Setting(
-            "--fsync",
-            "MODE",
-            "when the log is synced: always, everysec or never; the last two may lose "
-            "acknowledged writes when machines lose power",
-            _sync_mode,
-            "appendfsync",
-            lambda mode: "no" if mode == "never" else mode,
-        ),
-    ] = "always"
-    digests: Annotated[
-        str,
-        Setting(
-            "--digests",
-            "MODE",
-            "which entries nodes compare the effects of: off, sampled or all; all also holds "
-            "answers back until a majority agrees",
-            one_of("off", "sampled", "all"),
-            "raft-digests",
-        ),
-    ] = "sampled"
-    on_divergence: Annotated[
-        str,
-        Setting(
-            "--on-divergence",
-            "ACTION",
-            "what a node does if no majority has its data: repair, which may discard results of "
-            "the last second, or stop",
-            one_of("repair", "stop"),
-            "raft-on-divergence",
-        ),
-    ] = "repair"
-    heartbeat_ms: Annotated[
-        int,
-        Setting(
-            "--heartbeat-ms",
-            "MS",
-            "time between the leader's heartbeats",
-            number(HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX, "milliseconds"),
-            "raft-heartbeat-ms",
-        ),
-    ] = 50
-    election_ms: Annotated[
-        tuple[int, int],
-        Setting(
-            "--election-ms",
-            "MIN-MAX",
-            "election timeout, drawn at random",
-            _election_range,
-            "raft-election-ms",
-            lambda ends: f"{ends[0]}-{ends[1]}",
-        ),
-    ] = (300, 600)
-    log_max: Annotated[
-        int | None,
-        Setting(
-            "--log-max",
-            "N",
-            f"commands between two snapshots (default: {common.LOG_MAX_DEFAULT}, and a log as "
-            "large as the data)",
-            number(1, COMMANDS_MAX, "commands"),
-            "raft-log-max",
-            lambda count: str(count or common.CONF_LOG_MAX),
-            changes=True,
-        ),
-    ] = None
-    password: Annotated[
-        str | None,
-        Setting(
-            "--requirepass",
-            "PASSWORD",
-            "password that clients must give; visible in ps, so prefer the next flag",
-            _password,
-            "requirepass",
-            lambda word: "(set)" if word else "",
-            secret=True,
-        ),
-    ] = None
-    password_file: Annotated[
-        str | None,
-        Setting("--requirepass-file", "FILE", "read that password from a file", _file, secret=True),
-    ] = None
-    acl_file: Annotated[
-        str | None,
-        Setting(
-            "--aclfile",
-            "FILE",
-            "users of this node, as in Redis; they override the cluster's users of the same names",
-            _file,
-            "aclfile",
-        ),
-    ] = None
-    idle_seconds_max: Annotated[
-        int,
-        Setting(
-            "--timeout",
-            "SECONDS",
-            "disconnect clients that are idle, or read nothing, for this long; 0 never does",
-            number(0, 2**31 - 1, "seconds"),
-            "timeout",
-            changes=True,
-        ),
-    ] = 0
-    export_format: Annotated[
-        str,
-        Setting(
-            "--export-format",
-            "NAME",
-            "which server can load an RDB export that has fields that expire: valkey or redis",
-            one_of("valkey", "redis"),
-            "export-format",
-            changes=True,
-        ),
-    ] = "valkey"
-    clients_max: Annotated[
-        int,
-        Setting(
-            "--maxclients",
-            "N",
-            "maximum number of clients on this node; the open-file limit may lower it",
-            number(1, 2**32 - 1, "clients"),
-            "maxclients",
-            changes=True,
-        ),
-    ] = CLIENTS_MAX
-    notify_events: Annotated[
-        str,
-        Setting(
-            "--notify-keyspace-events",
-            "CLASSES",
-            "keyspace events to publish, as letters like in Redis; KEA for all",
-            _event_letters,
-            "notify-keyspace-events",
-            changes=True,
-        ),
-    ] = ""
-    memory_bytes_max: Annotated[
-        int,
-        Setting(
-            "--maxmemory",
-            "BYTES",
-            "memory that this node may use, such as 64mb or 2gb; 0 sets no limit",
-            memory,
-            "maxmemory",
-            changes=True,
-        ),
-    ] = 0
-    eviction: Annotated[
-        str,
-        Setting(
-            "--maxmemory-policy",
-            "POLICY",
-            "which keys to evict at that limit: noeviction, or allkeys- or volatile- with "
-            "lru, lfu, random or (volatile) ttl",
-            _policy,
-            "maxmemory-policy",
-            changes=True,
-        ),
-    ] = NO_EVICTION
-    eviction_samples: Annotated[
-        int,
-        Setting(
-            "--maxmemory-samples",
-            "N",
-            "keys sampled for each eviction",
-            number(1, 64, "keys"),
-            "maxmemory-samples",
-            changes=True,
-        ),
-    ] = 5
-    clients_memory_max: Annotated[
-        int | str,
-        Setting(
-            "--maxmemory-clients",
-            "BYTES",
-            "memory for the buffers of all clients, or a share of --maxmemory such as 10%; beyond "
-            "it, the largest are disconnected; 0 sets no limit",
-            _memory_or_share,
-            "maxmemory-clients",
-            changes=True,
-        ),
-    ] = 0
-    output_limits: Annotated[
-        str,
-        Setting(
-            "--client-output-buffer-limit",
-            "LIMITS",
-            "unread output at which a client is disconnected, as in 'pubsub 32mb 8mb 60'",
-            _output_limits,
-            "client-output-buffer-limit",
-            changes=True,
-        ),
-    ] = _output_limits("")
-    input_bytes_max: Annotated[
-        int,
-        Setting(
-            "--client-query-buffer-limit",
-            "BYTES",
-            "input that one client may have waiting; it can only be lowered",
-            _buffer_bytes,
-            "client-query-buffer-limit",
-            lambda size: str(min(size, INPUT_BYTES_MAX)),
-        ),
-    ] = INPUT_BYTES_MAX
-    bulk_bytes_max: Annotated[
-        int,
-        Setting(
-            "--proto-max-bulk-len",
-            "BYTES",
-            "size of one argument of a client's command; it can only be lowered",
-            _buffer_bytes,
-            "proto-max-bulk-len",
-            lambda size: str(min(size, BULK_BYTES_MAX)),
-        ),
-    ] = BULK_BYTES_MAX
-    databases: Annotated[
-        int,
-        Setting(
-            "--databases",
-            "N",
-            "databases that clients may SELECT; the leader's value applies to all nodes",
-            number(1, DATABASES_MAX, "databases"),
-            "databases",
-        ),
-    ] = 16
-    sentinel_name: Annotated[
-        str,
-        Setting(
-            "--sentinel-name",
-            "NAME",
-            "master name for clients of Redis Sentinel",
-            _sentinel_name,
-            "sentinel-name",
-        ),
-    ] = "mymaster"
-    observer: Annotated[
-        bool,
-        Setting(
-            "--observer",
-            "",
-            "hold all data and serve clients, but never vote or count towards a majority",
-        ),
-    ] = False
-    priority: Annotated[
-        int,
-        Setting(
-            "--priority",
-            "N",
-            "leadership moves to the voter with the highest that can take writes; with 0, a node "
-            "leads only until it can hand over",
-            number(0, 1000, "points"),
-            "raft-priority",
-            changes=True,
-        ),
-    ] = 1
-    replace_after_seconds: Annotated[
-        int,
-        Setting(
-            "--replace-after",
-            "SECONDS",
-            "remove a member that is silent for this long, if a new node has replaced it or the "
-            "cluster can do without it; 0 never does",
-            number(0, 2**31 - 1, "seconds"),
-            "raft-replace-after",
-        ),
-    ] = 0
-    write_seconds_max: Annotated[
-        int,
-        Setting(
-            "--write-timeout",
-            "SECONDS",
-            "interrupt a write or timer of a machine that has run for this long",
-            number(1, 86_400, "seconds"),
-            "raft-write-timeout",
-            changes=True,
-        ),
-    ] = 60
-    slow_us: Annotated[
-        int,
-        Setting(
-            "--slowlog-log-slower-than",
-            "US",
-            "record commands that run for this many microseconds in SLOWLOG; -1 records none",
-            number(-1, COMMANDS_MAX // 1000, "microseconds"),
-            "slowlog-log-slower-than",
-            changes=True,
-        ),
-    ] = 10_000
-    slow_log_max: Annotated[
-        int,
-        Setting(
-            "--slowlog-max-len",
-            "N",
-            "number of entries that SLOWLOG keeps",
-            number(0, SLOW_LOG_MAX, "commands"),
-            "slowlog-max-len",
-            changes=True,
-        ),
-    ] = 128
-    latency_ms: Annotated[
-        int,
-        Setting(
-            "--latency-monitor-threshold",
-            "MS",
-            "record events that take this many milliseconds in LATENCY; 0 records none",
-            number(0, 2**31 - 1, "milliseconds"),
-            "latency-monitor-threshold",
-            changes=True,
-        ),
-    ] = 0
-    http: Annotated[
-        str | None,
-        Setting(
-            "--http",
-            "HOST:PORT",
-            "serve a status page, metrics and probes; :PORT listens on this machine only",
-            _own_address,
-            "http",
-        ),
-    ] = None
-    zookeeper_port: Annotated[
-        int | None,
-        Setting(
-            "--zookeeper-port",
-            "PORT",
-            "also serve ZooKeeper clients, usually on 2181",
-            number(1, 65535, "a port"),
-        ),
-    ] = None
-    accept_changes: Annotated[
-        bool,
-        Setting(
-            "--accept-changes",
-            "",
-            "if no other node has the data: replay the log even though its results have "
-            "changed, which may change the data",
-        ),
-    ] = False
-    check_machines: Annotated[
-        bool,
-        Setting(
-            "--check-machines",
-            "",
-            "has no effect, since writes of typed machines need not be deterministic",
-        ),
-    ] = False
+    expect: int | None = _setting(
+        "--expect N",
+        "number of founding nodes, if a name in -e resolves to several",
+        number(1, MEMBERS_MAX, "nodes"),
+    )
+    folder: str = _setting(
+        "--dir FOLDER", "folder for the log and the snapshots", _folder, "dir", default="."
+    )
+    bind: str | None = _setting(
+        "--bind HOSTS",
+        "addresses to listen on, if not the advertised one; -::1 means ::1 if it exists",
+        _binds,
+        "bind",
+    )
+    reads: str = _setting(
+        "--reads LEVEL",
+        "how current reads are: linearizable, lease, local or max-age:MS; connections may "
+        "choose with CLIENT CONSISTENCY",
+        lambda value: str(parse_level(_text(value))),
+        "raft-reads",
+        default="linearizable",
+    )
+    fsync: str = _setting(
+        "--fsync MODE",
+        "when the log is synced: always, everysec or never; the last two may lose "
+        "acknowledged writes when machines lose power",
+        _sync_mode,
+        "appendfsync",
+        lambda mode: "no" if mode == "never" else mode,
+        default="always",
+    )
+    digests: str = _setting(
+        "--digests MODE",
+        "which entries nodes compare the effects of: off, sampled or all; all also holds "
+        "answers back until a majority agrees",
+        one_of("off", "sampled", "all"),
+        "raft-digests",
+        default="sampled",
+    )
+    on_divergence: str = _setting(
+        "--on-divergence ACTION",
+        "what a node does if no majority has its data: repair, which may discard results of "
+        "the last second, or stop",
+        one_of("repair", "stop"),
+        "raft-on-divergence",
+        default="repair",
+    )
+    heartbeat_ms: int = _setting(
+        "--heartbeat-ms MS",
+        "time between the leader's heartbeats",
+        number(HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX, "milliseconds"),
+        "raft-heartbeat-ms",
+        default=50,
+    )
+    election_ms: tuple[int, int] = _setting(
+        "--election-ms MIN-MAX",
+        "election timeout, drawn at random",
+        _election_range,
+        "raft-election-ms",
+        lambda ends: f"{ends[0]}-{ends[1]}",
+        default=(300, 600),
+    )
+    log_max: int | None = _setting(
+        "--log-max N",
+        f"commands between two snapshots (default: {common.LOG_MAX_DEFAULT}, and a log as "
+        "large as the data)",
+        number(1, COMMANDS_MAX, "commands"),
+        "raft-log-max",
+        lambda count: str(count or common.CONF_LOG_MAX),
+        changes=True,
+    )
+    password: str | None = _setting(
+        "--requirepass PASSWORD",
+        "password that clients must give; visible in ps, so prefer the next flag",
+        _password,
+        "requirepass",
+        lambda word: "(set)" if word else "",
+        secret=True,
+    )
+    password_file: str | None = _setting(
+        "--requirepass-file FILE", "read that password from a file", _file, secret=True
+    )
+    acl_file: str | None = _setting(
+        "--aclfile FILE",
+        "users of this node, as in Redis; they override the cluster's users of the same names",
+        _file,
+        "aclfile",
+    )
+    idle_seconds_max: int = _setting(
+        "--timeout SECONDS",
+        "disconnect clients that are idle, or read nothing, for this long; 0 never does",
+        number(0, 2**31 - 1, "seconds"),
+        "timeout",
+        changes=True,
+        default=0,
+    )
+    export_format: str = _setting(
+        "--export-format NAME",
+        "which server can load an RDB export that has fields that expire: valkey or redis",
+        one_of("valkey", "redis"),
+        "export-format",
+        changes=True,
+        default="valkey",
+    )
+    clients_max: int = _setting(
+        "--maxclients N",
+        "maximum number of clients on this node; the open-file limit may lower it",
+        number(1, 2**32 - 1, "clients"),
+        "maxclients",
+        changes=True,
+        default=CLIENTS_MAX,
+    )
+    notify_events: str = _setting(
+        "--notify-keyspace-events CLASSES",
+        "keyspace events to publish, as letters like in Redis; KEA for all",
+        _event_letters,
+        "notify-keyspace-events",
+        changes=True,
+        default="",
+    )
+    memory_bytes_max: int = _setting(
+        "--maxmemory BYTES",
+        "memory that this node may use, such as 64mb or 2gb; 0 sets no limit",
+        memory,
+        "maxmemory",
+        changes=True,
+        default=0,
+    )
+    eviction: str = _setting(
+        "--maxmemory-policy POLICY",
+        "which keys to evict at that limit: noeviction, or allkeys- or volatile- with "
+        "lru, lfu, random or (volatile) ttl",
+        _policy,
+        "maxmemory-policy",
+        changes=True,
+        default=NO_EVICTION,
+    )
+    eviction_samples: int = _setting(
+        "--maxmemory-samples N",
+        "keys sampled for each eviction",
+        number(1, 64, "keys"),
+        "maxmemory-samples",
+        changes=True,
+        default=5,
+    )
+    clients_memory_max: int | str = _setting(
+        "--maxmemory-clients BYTES",
+        "memory for the buffers of all clients, or a share of --maxmemory such as 10%; beyond "
+        "it, the largest are disconnected; 0 sets no limit",
+        _memory_or_share,
+        "maxmemory-clients",
+        changes=True,
+        default=0,
+    )
+    output_limits: str = _setting(
+        "--client-output-buffer-limit LIMITS",
+        "unread output at which a client is disconnected, as in 'pubsub 32mb 8mb 60'",
+        _output_limits,
+        "client-output-buffer-limit",
+        changes=True,
+        default=_output_limits(""),
+    )
+    input_bytes_max: int = _setting(
+        "--client-query-buffer-limit BYTES",
+        "input that one client may have waiting; it can only be lowered",
+        _buffer_bytes,
+        "client-query-buffer-limit",
+        lambda size: str(min(size, INPUT_BYTES_MAX)),
+        default=INPUT_BYTES_MAX,
+    )
+    bulk_bytes_max: int = _setting(
+        "--proto-max-bulk-len BYTES",
+        "size of one argument of a client's command; it can only be lowered",
+        _buffer_bytes,
+        "proto-max-bulk-len",
+        lambda size: str(min(size, BULK_BYTES_MAX)),
+        default=BULK_BYTES_MAX,
+    )
+    databases: int = _setting(
+        "--databases N",
+        "databases that clients may SELECT; the leader's value applies to all nodes",
+        number(1, DATABASES_MAX, "databases"),
+        "databases",
+        default=16,
+    )
+    sentinel_name: str = _setting(
+        "--sentinel-name NAME",
+        "master name for clients of Redis Sentinel",
+        _sentinel_name,
+        "sentinel-name",
+        default="mymaster",
+    )
+    observer: bool = _setting(
+        "--observer",
+        "hold all data and serve clients, but never vote or count towards a majority",
+        default=False,
+    )
+    priority: int = _setting(
+        "--priority N",
+        "leadership moves to the voter with the highest that can take writes; with 0, a node "
+        "leads only until it can hand over",
+        number(0, 1000, "points"),
+        "raft-priority",
+        changes=True,
+        default=1,
+    )
+    replace_after_seconds: int = _setting(
+        "--replace-after SECONDS",
+        "remove a member that is silent for this long, if a new node has replaced it or the "
+        "cluster can do without it; 0 never does",
+        number(0, 2**31 - 1, "seconds"),
+        "raft-replace-after",
+        default=0,
+    )
+    write_seconds_max: int = _setting(
+        "--write-timeout SECONDS",
+        "interrupt a write or timer of a machine that has run for this long",
+        number(1, 86_400, "seconds"),
+        "raft-write-timeout",
+        changes=True,
+        default=60,
+    )
+    slow_us: int = _setting(
+        "--slowlog-log-slower-than US",
+        "record commands that run for this many microseconds in SLOWLOG; -1 records none",
+        number(-1, COMMANDS_MAX // 1000, "microseconds"),
+        "slowlog-log-slower-than",
+        changes=True,
+        default=10_000,
+    )
+    slow_log_max: int = _setting(
+        "--slowlog-max-len N",
+        "number of entries that SLOWLOG keeps",
+        number(0, SLOW_LOG_MAX, "commands"),
+        "slowlog-max-len",
+        changes=True,
+        default=128,
+    )
+    latency_ms: int = _setting(
+        "--latency-monitor-threshold MS",
+        "record events that take this many milliseconds in LATENCY; 0 records none",
+        number(0, 2**31 - 1, "milliseconds"),
+        "latency-monitor-threshold",
+        changes=True,
+        default=0,
+    )
+    http: str | None = _setting(
+        "--http HOST:PORT",
+        "serve a status page, metrics and probes; :PORT listens on this machine only",
+        _own_address,
+        "http",
+    )
+    zookeeper_port: int | None = _setting(
+        "--zookeeper-port PORT",
+        "also serve ZooKeeper clients, usually on 2181",
+        number(1, 65535, "a port"),
+    )
+    accept_changes: bool = _setting(
+        "--accept-changes",
+        "if no other node has the data: replay the log even though its results have "
+        "changed, which may change the data",
+        default=False,
+    )
+    check_machines: bool = _setting(
+        "--check-machines",
+        "has no effect, since writes of typed machines need not be deterministic",
+        default=False,
+    )
 
-    protected: Annotated[
-        bool,
-        Setting(
-            "--protected",
-            "",
-            "refuse clients from other machines until a password is set",
-            _yes_no,
-            "protected-mode",
-            _word,
-            changes=True,
-        ),
-    ] = False
-    tls_port: Annotated[
-        int | None,
-        Setting(
-            "--tls-port",
-            "PORT",
-            "TLS port for clients; use the port of -a to require TLS, or 0 for none",
-            number(0, 65535, "a port"),
-            "tls-port",
-            lambda port: str(port or 0),
-        ),
-    ] = None
-    tls_cert_file: Annotated[
-        str | None,
-        Setting(
-            "--tls-cert-file",
-            "FILE",
-            "this node's certificate, followed by any intermediate certificates (PEM)",
-            _file,
-            "tls-cert-file",
-            changes=True,
-        ),
-    ] = None
-    tls_key_file: Annotated[
-        str | None,
-        Setting(
-            "--tls-key-file",
-            "FILE",
-            "private key of that certificate (PEM)",
-            _file,
-            "tls-key-file",
-            changes=True,
-        ),
-    ] = None
-    tls_key_file_pass: Annotated[
-        str | None,
-        Setting(
-            "--tls-key-file-pass",
-            "PASSWORD",
-            "password of that key; visible in ps, so prefer the next flag",
-            _text,
-            "tls-key-file-pass",
-            lambda word: "(set)" if word else "",
-            secret=True,
-        ),
-    ] = None
-    tls_key_pass_file: Annotated[
-        str | None,
-        Setting(
-            "--tls-key-pass-file", "FILE", "read that password from a file", _file, secret=True
-        ),
-    ] = None
-    tls_ca_cert_file: Annotated[
-        str | None,
-        Setting(
-            "--tls-ca-cert-file",
-            "FILE",
-            "certificates of the authorities that sign for clients and nodes (PEM)",
-            _file,
-            "tls-ca-cert-file",
-            changes=True,
-        ),
-    ] = None
-    tls_auth_clients: Annotated[
-        str,
-        Setting(
-            "--tls-auth-clients",
-            "WHETHER",
-            "whether clients must show a certificate: yes, no or optional",
-            one_of("yes", "no", "optional"),
-            "tls-auth-clients",
-            changes=True,
-        ),
-    ] = "yes"
-    tls_protocols: Annotated[
-        str,
-        Setting("--tls-protocols", "VERSIONS", "versions of TLS", _tls_versions, "tls-protocols"),
-    ] = " ".join(TLS_VERSIONS)
-    tls_ciphers: Annotated[
-        str | None,
-        Setting(
-            "--tls-ciphers",
-            "LIST",
-            "ciphers for TLS 1.2, in OpenSSL's notation",
-            _text,
-            "tls-ciphers",
-        ),
-    ] = None
-    tls_cluster: Annotated[
-        bool,
-        Setting(
-            "--tls-cluster",
-            "",
-            "use TLS between nodes, with certificates on both sides",
-            _yes_no,
-            "tls-cluster",
-            _word,
-        ),
-    ] = False
-    cluster_secret_file: Annotated[
-        str | None,
-        Setting(
-            "--cluster-secret-file",
-            "FILE",
-            "secret that authenticates nodes; the first line is used, and all lines are accepted",
-            _file,
-            "raft-cluster-secret-file",
-        ),
-    ] = None
-    accept_unproven: Annotated[
-        bool,
-        Setting(
-            "--accept-unproven",
-            "",
-            "while you introduce a secret or TLS: also talk to nodes that lack them",
-        ),
-    ] = False
+    protected: bool = _setting(
+        "--protected",
+        "refuse clients from other machines until a password is set",
+        _yes_no,
+        "protected-mode",
+        _word,
+        changes=True,
+        default=False,
+    )
+    tls_port: int | None = _setting(
+        "--tls-port PORT",
+        "TLS port for clients; use the port of -a to require TLS, or 0 for none",
+        number(0, 65535, "a port"),
+        "tls-port",
+        lambda port: str(port or 0),
+    )
+    tls_cert_file: str | None = _setting(
+        "--tls-cert-file FILE",
+        "this node's certificate, followed by any intermediate certificates (PEM)",
+        _file,
+        "tls-cert-file",
+        changes=True,
+    )
+    tls_key_file: str | None = _setting(
+        "--tls-key-file FILE",
+        "private key of that certificate (PEM)",
+        _file,
+        "tls-key-file",
+        changes=True,
+    )
+    tls_key_file_pass: str | None = _setting(
+        "--tls-key-file-pass PASSWORD",
+        "password of that key; visible in ps, so prefer the next flag",
+        _text,
+        "tls-key-file-pass",
+        lambda word: "(set)" if word else "",
+        secret=True,
+    )
+    tls_key_pass_file: str | None = _setting(
+        "--tls-key-pass-file FILE", "read that password from a file", _file, secret=True
+    )
+    tls_ca_cert_file: str | None = _setting(
+        "--tls-ca-cert-file FILE",
+        "certificates of the authorities that sign for clients and nodes (PEM)",
+        _file,
+        "tls-ca-cert-file",
+        changes=True,
+    )
+    tls_auth_clients: str = _setting(
+        "--tls-auth-clients WHETHER",
+        "whether clients must show a certificate: yes, no or optional",
+        one_of("yes", "no", "optional"),
+        "tls-auth-clients",
+        changes=True,
+        default="yes",
+    )
+    tls_protocols: str = _setting(
+        "--tls-protocols VERSIONS",
+        "versions of TLS",
+        _tls_versions,
+        "tls-protocols",
+        default=" ".join(TLS_VERSIONS),
+    )
+    tls_ciphers: str | None = _setting(
+        "--tls-ciphers LIST", "ciphers for TLS 1.2, in OpenSSL's notation", _text, "tls-ciphers"
+    )
+    tls_cluster: bool = _setting(
+        "--tls-cluster",
+        "use TLS between nodes, with certificates on both sides",
+        _yes_no,
+        "tls-cluster",
+        _word,
+        default=False,
+    )
+    cluster_secret_file: str | None = _setting(
+        "--cluster-secret-file FILE",
+        "secret that authenticates nodes; the first line is used, and all lines are accepted",
+        _file,
+        "raft-cluster-secret-file",
+    )
+    accept_unproven: bool = _setting(
+        "--accept-unproven",
+        "while you introduce a secret or TLS: also talk to nodes that lack them",
+        default=False,
+    )
 
-    group_count: Annotated[
-        int,
-        Setting(
-            "--groups",
-            "N",
-            "spread the keys over this many Raft groups, as a Redis Cluster; without --group, "
-            "run one node of each",
-            number(1, GROUPS_MAX, "groups"),
-        ),
-    ] = 1
-    group_number: Annotated[
-        int | None,
-        Setting(
-            "--group", "N", "the group of this node, from 0", number(0, GROUPS_MAX - 1, "a group")
-        ),
-    ] = None
-    group_seeds: Annotated[
-        str | None,
-        Setting(
-            "--group-seeds",
-            "LIST",
-            "nodes of group 0, through which another group joins: HOST:PORT,HOST:PORT",
-            _addresses,
-        ),
-    ] = None
+    group_count: int = _setting(
+        "--groups N",
+        "spread the keys over this many Raft groups, as a Redis Cluster; without --group, "
+        "run one node of each",
+        number(1, GROUPS_MAX, "groups"),
+        default=1,
+    )
+    group_number: int | None = _setting(
+        "--group N", "the group of this node, from 0", number(0, GROUPS_MAX - 1, "a group")
+    )
+    group_seeds: str | None = _setting(
+        "--group-seeds LIST",
+        "nodes of group 0, through which another group joins: HOST:PORT,HOST:PORT",
+        _addresses,
+    )
     cluster_secret: str | None = None  # instead of cluster_secret_file
     restrictions: Sequence[Directive] = ()  # a file's lines about users and renamed commands
     machines: Sequence[type[Any]] = ()  # classes that extend `Machine`
@@ -1047,14 +868,23 @@ class Settings:
 
 
 SETTINGS: Final[dict[str, Setting]] = {
-    field.name: field.type.__metadata__[0]
-    for field in fields(Settings)
-    if hasattr(field.type, "__metadata__")
+    # Type checkers would take `_setting` for a default, and these two have none.
+    "nid": Setting(
+        "-i",
+        "ID",
+        "the node's id (default: that of the data in its folder, or else the address); "
+        "HOSTNAME names a new node after its machine",
+        check_nid,
+    ),
+    "addr": Setting(
+        "-a",
+        "IP:PORT",
+        "address at which clients and nodes reach this node; port + 1 is for nodes. :PORT "
+        "uses the machine's outward-facing address",
+        read_address,
+    ),
+    **{field.name: field.metadata["setting"] for field in fields(Settings) if field.metadata},
 }
-
-
-# Strip the `Setting` annotations, so that help(RaftNode) shows plain types.
-Settings.__init__.__annotations__ = {**get_type_hints(Settings.__init__), "return": None}
 
 
 def _one_password(text: str | None, file: str | None) -> str | None:
