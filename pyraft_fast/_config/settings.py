@@ -152,10 +152,15 @@ def _tls_versions(value: object) -> str:
     return " ".join(wanted)
 
 
-def _policy(value: object) -> str:
-    if str(value).lower() not in POLICIES:
-        raise ConfigError(f"argument(s) must be one of the following: {', '.join(POLICIES)}")
-    return str(value).lower()
+def redis_choice(*words: str) -> Callable[[object], str]:
+    """Like `one_of`, with the error message of Redis."""
+
+    def read(value: object) -> str:
+        if str(value).lower() not in words:
+            raise ConfigError(f"argument(s) must be one of the following: {', '.join(words)}")
+        return str(value).lower()
+
+    return read
 
 
 def one_of(*words: str) -> Callable[[object], str]:
@@ -462,7 +467,7 @@ class Settings:
         "--maxmemory-policy POLICY",
         "which keys to evict at that limit: noeviction, or allkeys- or volatile- with "
         "lru, lfu, random or (volatile) ttl",
-        _policy,
+        redis_choice(*POLICIES),
         "maxmemory-policy",
         changes=True,
         default=NO_EVICTION,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import Final
 
-from pyraft_fast.errors import ConfigError
+from pyraft_fast._config.settings import redis_choice
 
 NAME: Final = "loglevel"
 # Redis' names and those of -loglevel. CONFIG GET shows the first name for a level.
@@ -26,6 +26,4 @@ def show() -> str:
 
 def read(text: str) -> int:
     """Return the level with this name. Raises ConfigError."""
-    if text.lower() not in LEVELS:
-        raise ConfigError(f"argument(s) must be one of the following: {', '.join(LEVELS)}")
-    return LEVELS[text.lower()]
+    return LEVELS[redis_choice(*LEVELS)(text)]

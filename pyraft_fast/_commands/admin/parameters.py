@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._commands.acl.denials import DENIALS_MAX
 from pyraft_fast._commands.words import INT64_MAX, integer
-from pyraft_fast._config.settings import memory
+from pyraft_fast._config.settings import memory, redis_choice
 from pyraft_fast.errors import CommandError, ConfigError
 
 # These parsers accept what Redis accepts and use its error messages. Each returns the text that
@@ -34,16 +34,6 @@ def _number(least: int, most: int = INT64_MAX) -> Callable[[str], str]:
 
 def _bytes(text: str) -> str:
     return str(memory(text))
-
-
-def _one_of(*words: str) -> Callable[[str], str]:
-    def read(text: str) -> str:
-        if text.lower() not in words:
-            listed = ", ".join(words)
-            raise ConfigError(f"argument(s) must be one of the following: {listed}")
-        return text.lower()
-
-    return read
 
 
 def _yes_no(text: str) -> str:
@@ -69,7 +59,7 @@ PARAMETERS: Final[dict[str, ConfigParameter]] = {
     "replica-read-only": ConfigParameter("no", _yes_no, _OURS),
     "cluster-enabled": ConfigParameter("no", _yes_no, "see --groups"),
     "acl-pubsub-default": ConfigParameter(
-        "resetchannels", _one_of("resetchannels"), "this is fixed"
+        "resetchannels", redis_choice("resetchannels"), "this is fixed"
     ),
     "acllog-max-len": ConfigParameter(str(DENIALS_MAX), _number(0), "this limit is fixed"),
     "hash-max-listpack-entries": ConfigParameter("512", _number(0)),
