@@ -38,7 +38,6 @@ class Storage(Protocol):
 
         Returns none if `lo` is no longer stored.
         """
-        ...
 
 
 class _Job:

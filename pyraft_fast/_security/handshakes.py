@@ -11,7 +11,6 @@ class PendingConnection(Protocol):
 
     def abort(self) -> None:
         """Close at once."""
-        ...
 
 
 class PendingHandshakes:

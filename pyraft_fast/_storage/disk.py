@@ -46,62 +46,48 @@ class Disk(Protocol):
 
     def create(self, path: str) -> int:
         """Create an empty file for reading and writing. Raises FileExistsError if it exists."""
-        ...
 
     def open(self, path: str, *, writable: bool = False) -> int:
         """Open an existing file."""
-        ...
 
     def open_uncached(self, path: str) -> int:
         """Open an existing file for direct I/O: whole-block writes that bypass the page cache.
 
         Some file systems reject the open, others the first write.
         """
-        ...
 
     def close(self, fd: int) -> None:
         """Close a descriptor. This does not make anything durable."""
-        ...
 
     def size(self, fd: int) -> int:
         """Return the file's length in bytes."""
-        ...
 
     def stat(self, file: int | str) -> Stat:
         """Identify the file behind a descriptor or a path."""
-        ...
 
     def pread(self, fd: int, size: int, offset: int) -> bytes:
         """Read up to `size` bytes. A short read does not always mean the end of the file."""
-        ...
 
     def pwrite(self, fd: int, data: bytes | bytearray | memoryview, offset: int) -> int:
         """Write at `offset`, extending the file if needed. Returns the number of bytes written."""
-        ...
 
     def fdatasync(self, fd: int) -> None:
         """Make the file's bytes and its length durable."""
-        ...
 
     def rename(self, old: str, new: str) -> None:
         """Rename a file, replacing any file that has the new name."""
-        ...
 
     def unlink(self, path: str) -> None:
         """Remove the name; open descriptors stay usable."""
-        ...
 
     def fsync_dir(self, folder: str) -> None:
         """Make every create, rename and unlink in `folder` durable."""
-        ...
 
     def listdir(self, folder: str) -> list[str]:
         """List the names in `folder`, in any order."""
-        ...
 
     def free_bytes(self, folder: str) -> int:
         """Return the free bytes in `folder`, or ENDLESS_BYTES if that is unknown."""
-        ...
 
 
 class OsDisk:

@@ -154,54 +154,41 @@ class PeerHost(Protocol):
     @property
     def identity(self) -> Identity:
         """This node's current identity."""
-        ...
 
     @property
     def start_info(self) -> StartInfo:
         """This node's start numbers and last index."""
-        ...
 
     @property
     def auth(self) -> Authenticator | None:
         """The credentials that callers must present, if any."""
-        ...
 
     def judge(self, hello: Hello) -> Refusal | None:
         """Return why this caller may not open a link, or None if it may."""
-        ...
 
     def caller_up(self, caller: Caller) -> None:
         """Called when another node has opened its link to this one."""
-        ...
 
     def peer_frame(self, caller: Caller, frame: Frame) -> None:
         """Handle a frame from an open link. Raising ProtocolError closes the link."""
-        ...
 
     def peer_part(self, caller: Caller) -> None:
         """Called when part of a frame has arrived on an open link."""
-        ...
 
     def link_up(self, nid: str) -> None:
         """Called when our link to `nid` is ready for frames."""
-        ...
 
     def link_down(self, nid: str) -> None:
         """Called when our link to `nid` has closed. Queued frames are lost."""
-        ...
 
     def link_refused(self, nid: str, refusal: Refusal) -> None:
         """Called when node `nid` has refused our greeting."""
-        ...
 
     def answer(self, op: str, args: dict[str, object]) -> Awaitable[dict[str, object]]:
         """Answer a request that arrived on a one-shot connection."""
-        ...
 
     def log(self, level: int, text: str) -> None:
         """Log a message."""
-        ...
 
     def crash(self, error: BaseException) -> None:
         """Stop the process because a callback raised `error`."""
-        ...
