@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.data.picks import pick_key
 from pyraft_fast._commands.data.strings import find_string
@@ -29,7 +29,7 @@ from pyraft_fast._commands.words import (
     syntax_error,
     text,
 )
-from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 
 COMMANDS: Final = Commands("generic")
@@ -333,10 +333,3 @@ def _encoding(store: Store, key: Key) -> str:
     except CommandError:
         return "embstr"
     return "int"
-
-
-def need(value: Any, kind: type | tuple[type, ...]) -> Any:
-    """Return `value` if it is None or an instance of `kind`; otherwise raise WrongType."""
-    if value is None or isinstance(value, kind):
-        return value
-    raise WrongType
