@@ -14,10 +14,8 @@ from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.words import (
     Reply,
     Words,
-    arity_error,
     glob,
     option,
-    subcommand_error,
     syntax_error,
 )
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
@@ -56,23 +54,20 @@ SUBCOMMANDS: Final = (
     leaderless=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
 def do_config(node: AdminHost, words: Words) -> Reply | Future:
+    COMMANDS["config"].subcommand_in(words)  # checks the name and the number of words
     name = option(words[1])
-    if name == "GET" and len(words) > 2:
+    if name == "GET":
         return _get(node, words[2:])
-    if name == "SET" and len(words) > 3:
+    if name == "SET":
         return _set(node, words[2:])
-    if name == "RESETSTAT" and len(words) == 2:
+    if name == "RESETSTAT":
         node.reset_stats()
         return True
-    if name == "REWRITE" and len(words) == 2:
-        if node.settings.config_file:
-            raise CommandError(f"a node does not rewrite {node.settings.config_file}; edit it")
-        raise CommandError("The server is running without a config file")
-    if name == "HELP" and len(words) == 2:
+    if name == "HELP":
         return [Status(line) for line in HELP.splitlines()]
-    if name in ("GET", "SET", "RESETSTAT", "REWRITE", "HELP"):
-        raise arity_error(f"config|{name.lower()}")
-    raise subcommand_error("config", words[1])
+    if node.settings.config_file:
+        raise CommandError(f"a node does not rewrite {node.settings.config_file}; edit it")
+    raise CommandError("The server is running without a config file")
 
 
 def _get(node: AdminHost, patterns: Words) -> Map:

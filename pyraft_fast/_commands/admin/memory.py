@@ -14,10 +14,8 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import Stream
 from pyraft_fast._commands.words import (
     Words,
-    arity_error,
     integer,
     option,
-    subcommand_error,
     syntax_error,
 )
 from pyraft_fast._config.settings import NO_EVICTION
@@ -65,14 +63,9 @@ SUBCOMMANDS: Final = (
     subcommands=SUBCOMMANDS,
 )  # fmt: skip
 def do_memory(node: AdminHost, words: Words) -> object:
+    COMMANDS["memory"].subcommand_in(words)  # checks the name and the number of words
     name = option(words[1])
-    if name == "USAGE" and len(words) > 2:
-        return _usage(node, words)
-    if name in _WITHOUT_ARGUMENTS and len(words) == 2:
-        return _WITHOUT_ARGUMENTS[name](node)
-    if name == "USAGE" or name in _WITHOUT_ARGUMENTS:
-        raise arity_error(f"memory|{name.lower()}")
-    raise subcommand_error("memory", words[1])
+    return _usage(node, words) if name == "USAGE" else _WITHOUT_ARGUMENTS[name](node)
 
 
 def _usage(node: AdminHost, words: Words) -> int | None:

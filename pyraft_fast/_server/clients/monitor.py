@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.state.databases import database_at
-from pyraft_fast._commands.words import Reply, Words, arity_error, integer, option, subcommand_error
+from pyraft_fast._commands.words import Reply, Words, arity_error, integer, option
 from pyraft_fast._limits import MONITORS_MAX
 from pyraft_fast._server.clients.redaction import quoted, shortened
 from pyraft_fast._server.clients.slow_log import NS_PER_US
@@ -66,24 +66,22 @@ SLOWLOG: Final = (
     inline=True, gives_way=True, subcommands=SLOWLOG,
 )  # fmt: skip
 def slowlog(connection: Connection, words: Words) -> Reply:
+    COMMANDS["slowlog"].subcommand_in(words)  # checks the name and the number of words
     log, name = connection.front.slow_log, option(words[1])
-    if name == "GET" and len(words) <= 3:
+    if name == "GET":
+        if len(words) > 3:
+            raise arity_error("slowlog|get")
         count = integer(words[2]) if len(words) == 3 else SLOWLOG_SHOWN
         if count < -1:
             raise CommandError("count should be greater than or equal to -1")
         newest = list(reversed(log.commands))
         return [list(entry) for entry in newest[: None if count == -1 else count]]
-    if len(words) == 2:
-        if name == "LEN":
-            return len(log.commands)
-        if name == "RESET":
-            log.commands.clear()
-            return Status("OK")
-        if name == "HELP":
-            return [Status(line) for line in SLOWLOG_HELP.splitlines()]
-    if name in ("GET", "LEN", "RESET", "HELP"):
-        raise arity_error(f"slowlog|{name.lower()}")
-    raise subcommand_error("slowlog", words[1])
+    if name == "LEN":
+        return len(log.commands)
+    if name == "RESET":
+        log.commands.clear()
+        return Status("OK")
+    return [Status(line) for line in SLOWLOG_HELP.splitlines()]
 
 
 LATENCY: Final = (
@@ -102,23 +100,19 @@ LATENCY: Final = (
     subcommands=LATENCY,
 )  # fmt: skip
 def latency(connection: Connection, words: Words) -> Reply:
+    COMMANDS["latency"].subcommand_in(words)  # checks the name and the number of words
     log, name = connection.front.slow_log, option(words[1])
     if name == "HISTOGRAM":
         return _histograms(connection, [word.lower() for word in words[2:]])
     if name == "RESET":
         return log.forget_events() if not words[2:] or EVENT in words[2:] else 0
-    if name == "HISTORY" and len(words) == 3:
+    if name == "HISTORY":
         return [list(second) for second in log.seconds] if words[2] == EVENT else []
-    if len(words) == 2:
-        if name == "LATEST":
-            return [[EVENT, *log.seconds[-1], log.worst_ms]] if log.seconds else []
-        if name == "DOCTOR":
-            return Verbatim(_diagnosis(connection))
-        if name == "HELP":
-            return [Status(line) for line in LATENCY_HELP.splitlines()]
-    if name in ("LATEST", "HISTORY", "DOCTOR", "HELP"):
-        raise arity_error(f"latency|{name.lower()}")
-    raise subcommand_error("latency", words[1])
+    if name == "LATEST":
+        return [[EVENT, *log.seconds[-1], log.worst_ms]] if log.seconds else []
+    if name == "DOCTOR":
+        return Verbatim(_diagnosis(connection))
+    return [Status(line) for line in LATENCY_HELP.splitlines()]
 
 
 def _histograms(connection: Connection, names: list[str]) -> Map:

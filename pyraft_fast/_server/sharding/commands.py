@@ -7,17 +7,15 @@ from typing import Any, Final
 
 from pyraft_fast._commands.admin.cluster import replicas_in
 from pyraft_fast._commands.data.functions import do_function
-from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.spec import SPECS, Commands
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import (
     Handler,
     Words,
-    arity_error,
     cited,
     integer,
     option,
     raw,
-    subcommand_error,
     syntax_error,
 )
 from pyraft_fast._limits import SLOTS
@@ -67,22 +65,18 @@ class GroupCommands:
 
     def __init__(self, agent: Agent) -> None:
         self._agent, self._replica, self._router = agent, agent.replica, agent.replica.router
-        # CLUSTER's subcommands besides VIEWS, each with its number of words; 0 stands for any.
-        self._subcommands: dict[str, tuple[Callable[[Words], Any], int]] = {
-            "KEYSLOT": (lambda words: slot_of(words[2]), 3),
-            "COUNTKEYSINSLOT": (lambda words: len(self._keys(words[2])), 3),
-            "GETKEYSINSLOT": (self._get_keys, 4),
-            "MIGRATESLOTS": (self._migrate, 0),
-            "GETSLOTMIGRATIONS": (
-                lambda _: self._read(lambda: TopologyView(agent).migrations()),
-                2,
-            ),
-            "CANCELSLOTMIGRATIONS": (lambda _: self._confirm(self._replica.log, "cancel"), 2),
-            "REPLICAS": (self._replicas, 3),
-            "SLAVES": (self._replicas, 3),
-            "FORGET": (self._forget, 3),
-            "UNGROUP": (self._ungroup, 2),
-            "HELP": (self._help, 2),
+        self._subcommands: dict[str, Callable[[Words], object]] = {  # of CLUSTER, besides VIEWS
+            "KEYSLOT": lambda words: slot_of(words[2]),
+            "COUNTKEYSINSLOT": lambda words: len(self._keys(words[2])),
+            "GETKEYSINSLOT": self._get_keys,
+            "MIGRATESLOTS": self._migrate,
+            "GETSLOTMIGRATIONS": lambda _: self._read(lambda: TopologyView(agent).migrations()),
+            "CANCELSLOTMIGRATIONS": lambda _: self._confirm(self._replica.log, "cancel"),
+            "REPLICAS": self._replicas,
+            "SLAVES": self._replicas,
+            "FORGET": self._forget,
+            "UNGROUP": self._ungroup,
+            "HELP": self._help,
         }
 
     def table(self) -> dict[str, Handler]:
@@ -127,15 +121,11 @@ class GroupCommands:
         return self._replica.answer(confirm)
 
     def _cluster(self, node: Context, words: Words) -> object:
+        SPECS["cluster"].subcommand_in(words)  # checks the name and the number of words
         name = option(words[1])
-        if name not in VIEWS and name not in self._subcommands:
-            raise subcommand_error("cluster", words[1])
-        run, count = self._subcommands.get(
-            name, (lambda _: VIEWS[name](TopologyView(self._agent)), 2)
-        )
-        if count and len(words) != count:
-            raise arity_error(f"cluster|{name.lower()}")
-        return run(words)
+        if name in VIEWS:
+            return VIEWS[name](TopologyView(self._agent))
+        return self._subcommands[name](words)
 
     def _help(self, words: Words) -> list[Status]:
         return [Status(f"CLUSTER {name}") for name in (*VIEWS, *self._subcommands)]
