@@ -16,6 +16,7 @@ from pyraft_fast._commands.words import (
     integer,
     option,
     raw,
+    subcommand_error,
     syntax_error,
 )
 from pyraft_fast._limits import SLOTS
@@ -125,6 +126,8 @@ class GroupCommands:
         name = option(words[1])
         if name in VIEWS:
             return VIEWS[name](TopologyView(self._agent))
+        if name not in self._subcommands:  # a spec also answers to the Kelvin sign for a K
+            raise subcommand_error("cluster", words[1])
         return self._subcommands[name](words)
 
     def _help(self, words: Words) -> list[Status]:
