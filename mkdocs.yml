@@ -72,6 +72,7 @@ nav:
           - users.md
           - monitoring.md
           - upgrading.md
+          - changing.md
           - troubleshooting.md
   - Reference:
       - api.md

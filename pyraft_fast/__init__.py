@@ -56,9 +56,9 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Change", "Changes", "DictChange", "Future", "Index", "Leases", "Login", "Machine", "Node",
-    "Page", "Position", "RaftException", "RaftNode", "Service", "Table", "Timer", "Timers",
-    "__version__", "converts", "make_default_node", "parse_default_args", "raft", "read", "resp",
-    "write",
+    "Page", "Position", "RaftException", "RaftNode", "Service", "Stored", "Table", "Timer",
+    "Timers", "__version__", "converts", "make_default_node", "parse_default_args", "raft", "read",
+    "resp", "write",
 ]  # fmt: skip
 
 _EXPORTS = {

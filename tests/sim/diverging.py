@@ -94,7 +94,10 @@ class Diverging:
 
     def _follow(self, host: str, command: str) -> None:
         self.advised += 1
-        self._send(next(one for one in self.members if one.host_ip == host), command)
+        for one in self.members:  # it may have been removed since
+            if one.host_ip == host:
+                self._send(one, command)
+                return
 
     def strike(self, victims: list[Machine]) -> None:
         """Let these nodes get another result from a handler, while all else goes on."""

@@ -2,19 +2,20 @@
 
 Every booking takes the next number, and checks that the table, its order and its index agree with
 that. So a write that ran on a wrong state leaves a trace, even if nobody got its answer. Nodes with
-an odd program have a second release of the machine, with another field and another parameter.
+an odd program have a second release of the machine, with another parameter, and with a field
+that is new, one that is renamed, and one that is widened.
 """
 
 from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Annotated, Any, Final
 from uuid import uuid4
 
 from msgspec.msgpack import decode
 
-from pyraft_fast import Index, Machine, Table, read, write
+from pyraft_fast import Index, Machine, Stored, Table, read, write
 from pyraft_fast.errors import RaftException
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import LOST, is_doubtful, is_refused
@@ -92,8 +93,16 @@ class Ledger(Machine):
 
 
 @dataclass
-class NotedBooking(Booking):
-    note: str = ""
+class NotedBooking:
+    number: int
+    token: Annotated[str, Stored(name="drawn")]
+    at: float | None
+    visits: int
+    note: Annotated[str, Stored(missing="")]
+
+    @property
+    def drawn(self) -> str:
+        return self.token
 
 
 class NotedLedger(Ledger, name="ledger"):

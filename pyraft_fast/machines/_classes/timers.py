@@ -11,10 +11,14 @@ import re
 from abc import abstractmethod
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from functools import partial
+from itertools import product
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+
+import msgspec
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.timer_holds import ALL, hold_name, holds_of
@@ -22,6 +26,7 @@ from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._values.codecs import STORE
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.unknown_fields import Record, records_in
 from pyraft_fast.machines._values.value_type import ValueType
@@ -320,14 +325,17 @@ def _with_records(method: Any, words: list[Any]) -> Iterator[tuple[ValueType, in
 def _refuse_renamed(command: str, record: Record) -> None:
     """Raise CommandError if a field would take its default while the data have another name."""
     given, codec = record.codec.by_name(record.data), record.codec
-    for name in record.unknown if not codec.is_array else ():
-        for field, _ in codec.fields:
-            if not (field.stored_name in given or field.own_name):
-                raise CommandError(
-                    f"{command} got a {codec.cls.__name__} with {name!r}, but without "
-                    f"{field.name!r}. Annotate that field with Stored(name={name!r}) if it was "
-                    f"renamed, or else with Stored(name={field.name!r})"
-                )
+    lacking = [
+        pair for pair in codec.fields if not (pair[0].stored_name in given or pair[0].own_name)
+    ]
+    for (name, data), (field, inner) in product(record.unknown.items(), lacking):
+        with suppress(msgspec.ValidationError):
+            inner.lift(decode(encode(data)), STORE)
+            raise CommandError(
+                f"{command} got a {codec.cls.__name__} with {name!r}, but without {field.name!r}. "
+                f"Annotate that field with Stored(name={name!r}) if it was renamed, or else with "
+                f"Stored(name={field.name!r})"
+            )
 
 
 def firing(field: str) -> Callable[..., bool]:

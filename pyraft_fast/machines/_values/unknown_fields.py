@@ -157,7 +157,8 @@ def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[
         data = codec.elements(data)
         if isinstance(value, (set, frozenset)):  # stored in another order
             members = {item: item for item in value}
-            value = [members.get(codec.item.lift(item, ENCODE)) for item in data]
+            copies = decode(encode(data))  # `lift` may reuse its data
+            value = [members.get(codec.item.lift(item, ENCODE)) for item in copies]
         inner = (("[]", codec.item, *pair) for pair in zip(data, value, strict=False))
     for step, child, part, item in inner:
         if isinstance(part, (dict, list)) and item is not None:

@@ -7,7 +7,6 @@ were accepted, every subject would seem empty.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
@@ -75,11 +74,15 @@ class Evolution:
         stored, declared = _by_name(old), _by_name(new)
         came = {part: inner for part, inner in declared.items() if part not in stored}
         for part, inner in stored.items():
+            position = part.partition(".")[0]  # such as "[2]" in a NamedTuple
+            others = {other: came[other] for other in came if other.startswith(position)}
             if part in declared:
                 self._compare(where + part, inner, declared[part])
-            elif part.startswith("["):  # stored by position
+            elif renamed := self.remove(where, part, inner, others):
+                del came[renamed]
+            elif position:
                 self.losses.append(f"{where}{part} is stored, but no longer declared")
-            elif self.remove(where, part, inner, came) and part in old:
+            elif part in old:
                 self.notes.append(f"{where}{part} is left out, though it had no default")
         for part, inner in came.items():
             self.bring_back(where + part, inner)
@@ -89,25 +92,25 @@ class Evolution:
                     f"as in `{_line(part, inner, 'missing=...')}`"
                 )
 
-    def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type]) -> bool:
-        """Note that a field has vanished, unless one that `came` may be the same."""
+    def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type]) -> str:
+        """Note that a field has vanished. If one that `came` may be the same, return that."""
         for other, new in () if where + part in self._dropped else came.items():
-            is_known = other.removeprefix(".") in self._stated or where + other in self._earlier
+            names = [name.rpartition(".")[2] for name in (part, other)]
+            is_known = names[1] in self._stated or where + other in self._earlier
             if not is_known and self._fits(old, new):
-                names = [f'name="{name.removeprefix(".")}"' for name in (part, other)]
+                lines = [_line(other, new, f'name="{name}"') for name in names]
                 self.losses.append(
                     f"{where}{part} is stored, but no longer declared. If it was renamed, declare "
-                    f"`{_line(other, new, names[0])}`; if that is another field, "
-                    f"`{_line(other, new, names[1])}`"
+                    f"`{lines[0]}`; if that is another field, `{lines[1]}`"
                 )
-                return False
+                return other
         self.removed[where + part] = old
-        return True
+        return ""
 
     def bring_back(self, path: str, new: Type) -> None:
         """Check a new field against the data that a removed one has left under its name."""
         if path in self._earlier and not self._fits(self._earlier[path], new):
-            name = re.split(r"[.]", path)[-1]
+            name = path.rpartition(".")[2]
             line = _line(name, new, f'name="{name}2"')
             self.losses.append(
                 f"{path} still holds the {' | '.join(self._earlier[path])} of a removed field; "

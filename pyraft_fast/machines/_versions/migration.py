@@ -162,7 +162,8 @@ class Migration:
         """Advice for a field whose data the new class cannot read."""
         if name not in self.release.schema:
             return f"carry it over with @converts, or delete all of it with drops=[{name!r}]"
-        how = f"call self.{name}.clear()" if name in self.release.tables else f"set self.{name}"
+        is_table, name = name in self.release.tables, self.release.shape.attribute(name)
+        how = f"call self.{name}.clear()" if is_table else f"set self.{name}"
         return (
             f"keep the data with a @converts({name!r}) that returns the new type. To discard all "
             f"of {name} instead, {how} in `migrate`"

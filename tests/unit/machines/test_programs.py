@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
-import re
-from typing import Any
-
 import pytest
 
 from tests.support.samples import sample
 from tests.unit.machines.programs.drawing import Drawing
-from tests.unit.machines.programs.known import KNOWN, KnownFault, program
-from tests.unit.machines.programs.player import Player, play
+from tests.unit.machines.programs.player import Player, play, program
 from tests.unit.machines.programs.shrinking import failure, script
-
-
-class StillThere(Exception):
-    """A known fault has shown its symptom. Any other error fails the test."""
 
 
 @pytest.mark.parametrize("seed", sample(6, range(200)))
@@ -25,19 +17,30 @@ def test_a_generated_program_acts_like_plain_python(seed: int) -> None:
         pytest.fail(script(drawn.source, drawn.steps, error), pytrace=False)
 
 
-def expected(fault: KnownFault) -> Any:
-    mark = pytest.mark.xfail(reason=fault.reason, raises=StillThere, strict=True)
-    return pytest.param(fault, id=fault.name, marks=mark)
+MEMBER = "@dataclass\nclass R:\n    name: str\n    #2 added: int = 0"
 
 
-@pytest.mark.parametrize("fault", [expected(fault) for fault in KNOWN])
-def test_the_program_of_a_known_fault_acts_like_plain_python(fault: KnownFault) -> None:
-    try:
-        play(fault.source, fault.steps)
-    except Exception as error:
-        if re.search(fault.symptom, f"{type(error).__name__}: {error}"):
-            raise StillThere from error
-        raise
+def test_a_timer_keeps_a_field_that_its_leader_does_not_know() -> None:
+    timer = "write", ["m.timers.after(3, key='0').put('a', R('ann', 7))"]
+    steps = [("release", 2), timer, ("release", 1), ("wait", 10), ("release", 2)]
+    play(program(value="R", classes=MEMBER), steps)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["m.log.append(R('bob'))", "del m.log[0]"],
+        ["m.log[0] = R('bob')"],
+        ["m.log = deepcopy(m.log)", "m.log.append(m.log.pop(1))"],
+        ["m.a['a'] = deepcopy(m.log[1])"],
+        ["m.log.append(R('ann'))"],
+        ["m.timers.after(3, key='0').put('a', m.log[1])"],
+    ],
+)
+def test_unknown_fields_follow_objects_and_copies_but_not_positions(lines: list[str]) -> None:
+    members = "write", ["m.log += [R('ann', 7), R('eve', 8), R('ann', 9)]"]
+    steps = [("release", 2), members, ("release", 1), ("write", lines), ("wait", 10)]
+    play(program(value="R", classes=MEMBER), [*steps, ("release", 2)])
 
 
 def test_a_record_with_a_named_zone_and_alternatives_that_look_alike_can_be_changed() -> None:
@@ -62,7 +65,9 @@ def test_a_write_is_computed_while_those_before_it_are_in_flight() -> None:
     player = Player(program())
     stored = player.cluster.leader.node.store.databases.others
     sizes = []
-    player.names["note"] = lambda: sizes.append(sum(len(store.data) for store in stored()))
+    player._both["note"] = player.names["note"] = lambda: sizes.append(
+        sum(len(store.data) for store in stored())
+    )
     with player.cluster:
         player.step("write", [])
         player.step("write", *([f"m.a['{key}'] = len(m.a)", "note()"] for key in "abc"))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 
 from tests.unit.machines.programs.drawing import Drawing
-from tests.unit.machines.programs.known import KNOWN
 from tests.unit.machines.programs.shrinking import failure, script
 
 
@@ -15,14 +14,9 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=100)
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--brief", action="store_true", help="print errors instead of scripts")
-    parser.add_argument(
-        "--allow", action="append", default=[], choices=[fault.name for fault in KNOWN],
-        help="do not avoid this known fault",
-    )  # fmt: skip
     args, failed = parser.parse_args(), 0
-    known = [fault for fault in KNOWN if fault.name not in args.allow]
     for seed in range(args.first, args.first + args.seeds):
-        program = Drawing(seed, known)
+        program = Drawing(seed)
         if (error := failure(program.source, program.steps)) is not None:
             failed += 1
             text = f"{error!r:.500}" if args.brief else script(program.source, program.steps, error)

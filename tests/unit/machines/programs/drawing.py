@@ -4,21 +4,19 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 
 from tests.unit.machines.programs import kinds, statements
 from tests.unit.machines.programs.kinds import NONE, SORTABLE, Kind, collection, union, value
-from tests.unit.machines.programs.known import KNOWN, KnownFault, Rollback
 from tests.unit.machines.programs.player import Step
 
 
 class Drawing:
-    """One program. It stays clear of the `known` faults."""
+    """One program, in two releases."""
 
-    def __init__(self, seed: int, known: Sequence[KnownFault] = KNOWN) -> None:
+    def __init__(self, seed: int) -> None:
         rng = self._rng = random.Random(seed)
-        self._known = known
         self._kinds = kinds.Kinds(rng)
         self._key = self._kinds.allowed(self._kinds.key, self._is_refused_key)
         self._item = self._kinds.any(rng.randint(1, 3))
@@ -30,7 +28,11 @@ class Drawing:
             "K": lambda: rng.choice(keys), "I": lambda: str(rng.choice([1, 2, 3, 4, 5, 10])),
             "X": lambda: f"m.by{self._index}", "B": self._bound,
         })  # fmt: skip
-        self._has_new_fields = False  # whether release 2 has run
+        can_rename = not self._key.has(*kinds.RECORDS)
+        self._changes = kinds.Changes(
+            can_rename and rng.random() < 0.5, rng.random() < 0.5, rng.random() < 0.3
+        )
+        self._is_mixed = False  # the data may have a field that the running release lacks
         self.source = self._source()
         self.steps = [*self._steps()]
 
@@ -69,37 +71,32 @@ class Drawing:
             for at, fields in enumerate(self._indexes)
         ]
         return (
-            kinds.declarations(self._key, self._item, self._row)
+            kinds.declarations(self._changes, self._key, self._item, self._row)
             + f"Key, Value, Row = {self._key.text}, {self._item.text}, {self._row.text}\n"
+            + f"{kinds.NEW}Value = Union[Value, None]\n" * self._widens()
             + f"INDEXES = dict({', '.join(indexes)})\n"
         )
 
+    def _widens(self) -> bool:
+        is_possible = self._item.form not in ("bytes", "any", "union", "path", "address")
+        return is_possible and self._rng.random() < 0.4
+
     def _steps(self) -> Iterator[Step]:
-        rng = self._rng
-        for release in (1, 2, 1, 2):
-            if self._has_new_fields or release == 2:
+        rng, removes = self._rng, self._changes.removes
+        for phase, release in enumerate((1, 2, 1, 2)):
+            if phase:
                 yield "release", release
-            self._statements.is_new = release == 2
-            self._has_new_fields |= release == 2
-            steps = [self._adding(), *(self._step() for _ in range(5))]
-            if self._is_mixed:
-                steps.append(self._adding())
-                steps = [step for step in steps if not self._is_avoided(step, step is steps[-1])]
-            yield from steps
+            self._statements.own = "added" if release == 2 else "gone" * removes
+            self._is_mixed = phase == 2 or (removes and phase > 0)
+            for step in (self._adding(), *(self._step() for _ in range(5))):
+                if not (self._is_mixed and step[0] != "write" and self._makes_records(repr(step))):
+                    yield step
         if rng.random() < 0.5:
             yield "break", self._changed_row()
-
-    @property
-    def _is_mixed(self) -> bool:
-        return self._has_new_fields and not self._statements.is_new
 
     def _makes_records(self, text: str) -> bool:
         grown = [one.text for one in (*self._item.walk(), *self._row.walk()) if one.grows]
         return any(f"{name}(" in text for name in grown)
-
-    def _is_avoided(self, step: Step, is_last: bool) -> bool:
-        place = Rollback(step, self._item, self._makes_records(repr(step)), is_last)
-        return any(one.in_rollback(place) for one in self._known)
 
     def _adding(self) -> Step:
         """Writes that only add values, so that later steps find some."""
@@ -121,8 +118,8 @@ class Drawing:
         groups += [statements.ADDING, statements.TIMERS]
         lines = [self._line(rng.choice(groups)) for _ in range(rng.randint(1, 7))]
         if self._is_mixed:
-            # Release 1 gives unknown fields to a new object that takes the place of an old one,
-            # and cannot compare them. Plain objects have no such rules.
+            # A new object may get the unknown fields of an item that it replaces, or of an equal
+            # one, and a release cannot compare them. Plain objects have no such rules.
             lines = [line for line in lines if not re.search("deepcopy| == ", line)]
             lines = [line for line in lines if not self._makes_records(line)]
         return lines + ["raise Undo"] * (rng.random() < 0.12)
@@ -138,7 +135,8 @@ class Drawing:
     def _changed_row(self) -> str:
         """A row whose last field is removed, renamed or retyped, and its converter."""
         row = self._row
-        text = kinds.declaration(replace(row, text="Changed")).replace(kinds.NEW, "")
+        changes = self._changes._replace(removes=False)
+        text = kinds.declaration(replace(row, text="Changed"), changes).replace(kinds.NEW, "")
         line, argument = self._rng.choice([
             ("", ""), ("    renamed: int\n", "renamed=0"), ("    f4: list[str]\n", "f4=[]"),
         ])  # fmt: skip
@@ -146,6 +144,7 @@ class Drawing:
         get = "row[name]" if row.form in kinds.KEYED else "getattr(row, name)"
         return (
             text.replace("    f4: int\n", line)
-            + f"def surviving(row): return {{name: {get} for name in {names}}}\n"
+            + f"def field(row, name): return {get}\n"
+            + f"def surviving(row): return {{name: field(row, name) for name in {names}}}\n"
             + f"def changed(row): return Changed(**surviving(row), {argument})\n"
         )

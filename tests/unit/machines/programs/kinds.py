@@ -5,9 +5,18 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
-NEW: Final = "#2 "  # starts a line that only the second release has
+OLD, NEW = "#1 ", "#2 "  # start a line that only the first or the second release has
+PLAIN: Final = "#P"  # starts the part of a line that only the plain objects have
+
+
+class Changes(NamedTuple):
+    """What the second release does to records, besides adding a field."""
+
+    renames: bool = False  # the first one calls `f0` `g0`
+    requires: bool = False  # the new field has no default
+    removes: bool = False  # the first one has a field `gone`
 
 
 @dataclass(frozen=True)
@@ -18,6 +27,11 @@ class Kind:
     text: str
     parts: tuple[Kind, ...] = ()
     grows: bool = False  # the second release adds a field to this record
+
+    @property
+    def shrinks(self) -> bool:
+        """Whether the second release may also remove one."""
+        return self.grows and self.form != "named"
 
     def walk(self) -> Iterator[Kind]:
         """This type, and all types in it."""
@@ -168,25 +182,30 @@ def _is_impossible(kind: Kind) -> bool:
     return kind.form == "union" and any(part.form == "any" for part in kind.parts)
 
 
-def declarations(*kinds: Kind) -> str:
+def declarations(changes: Changes, *kinds: Kind) -> str:
     """The classes of all records in these types, the inner ones first."""
     inner_first = dict.fromkeys(one for kind in kinds for one in reversed([*kind.walk()]))
-    return "".join(declaration(kind) for kind in inner_first if kind.form in RECORDS)
+    return "".join(declaration(kind, changes) for kind in inner_first if kind.form in RECORDS)
 
 
-def declaration(kind: Kind) -> str:
+def declaration(kind: Kind, changes: Changes) -> str:
     """The class of one record."""
     fields = [f"    f{at}: {part.text}" for at, part in enumerate(kind.parts)]
-    added = [f"    {NEW}added: int = 0"] * kind.grows
-    return "\n".join([RECORDS[kind.form].format(kind.text), *fields, *added, ""])
+    if changes.renames:
+        stored = "G0" if kind.form == "struct" else "g0"
+        fields[0] = f'    f0: Annotated[{kind.parts[0].text}, Stored(name="{stored}")]'
+    added = f"Annotated[int, Stored(missing=0)]{PLAIN}" if changes.requires else "int"
+    fields += [f"    {NEW}added: {added} = 0"] * kind.grows
+    fields += [f"    {OLD}gone: str = ''"] * (changes.removes and kind.shrinks)
+    return "\n".join([RECORDS[kind.form].format(kind.text), *fields, ""])
 
 
-def value(rng: random.Random, kind: Kind, is_new: bool = False, is_key: bool = False) -> str:
-    """An expression of this type. With `is_new`, it sets the fields of the second release."""
+def value(rng: random.Random, kind: Kind, own: str = "", is_key: bool = False) -> str:
+    """An expression of this type. It sets the release's `own` field, "added" or "gone"."""
     form, parts = kind.form, kind.parts
 
     def of(part: Kind, is_key: bool = is_key) -> str:
-        return value(rng, part, is_new, is_key)
+        return value(rng, part, own, is_key)
 
     def several(make: Callable[[], str]) -> str:
         return ", ".join(make() for _ in range(rng.choice([0, 1, 2, 2, 3])))
@@ -195,7 +214,8 @@ def value(rng: random.Random, kind: Kind, is_new: bool = False, is_key: bool = F
         return rng.choice([text for text in SIMPLE[form][1:] if not (is_key and text == "nan")])
     if form in RECORDS:
         fields = [f"f{at}={of(part)}" for at, part in enumerate(parts)]
-        fields += [f"added={rng.randint(1, 99)}"] if kind.grows and is_new else []
+        fields += [f"added={rng.randint(1, 99)}"] if kind.grows and own == "added" else []
+        fields += [f"gone='{rng.randint(1, 99)}'"] if kind.shrinks and own == "gone" else []
         return f"{kind.text}({', '.join(fields)})"
     makers: dict[str, Callable[[], str]] = {
         "none": lambda: "None",

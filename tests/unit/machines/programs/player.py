@@ -9,7 +9,7 @@
 | `("wait", seconds)` | lets time pass |
 | `("restart",)`, `("failover",)` | restarts from a snapshot and from the log; changes the leader |
 | `("release", number)` | deploys release 1 or 2 over the data of the other |
-| `("break", source)` | deploys a `Changed` record that lacks a field, and follows the advice |
+| `("break", source)` | deploys a `Changed` record that lacks a field, and follows any advice |
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from pyraft_fast.client._typed import written
 from pyraft_fast.errors import CommandError, Duplicate, RaftException
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing import Cluster
-from tests.unit.machines.programs.kinds import NEW
+from tests.unit.machines.programs.kinds import NEW, OLD, PLAIN
 from tests.unit.machines.programs.plain import Plain
 from tests.unit.machines.programs.scope import Undo, exactly, extend, load, outcomes
 
@@ -63,8 +63,9 @@ class M(Machine):
         return entry
 """
 MIGRATED: Final = """
-class Migrated(M, name="m", version=2, earlier=[M], {drops}):
-    rows: Table[int, Changed]
+class Migrated(M, name="m", version=2, earlier=[M]):
+    rows: {rows}
+    put = write(since=1)(M.put.method)
 """
 CONVERTER: Final = """
     @converts("rows")
@@ -72,6 +73,7 @@ CONVERTER: Final = """
     def convert(old: Row) -> Changed:
         return changed(old)
 """
+RENAMED: Final = re.compile(r'(\w+): Annotated\[(.*), Stored\(name="(\w+)"\)\]')
 STATE: Final = [
     *(f"out = [*m.{name}.items()]" for name in ("a", "b", "n", "lists", "rows")),
     "out = [(key, [*one.items()]) for key, one in m.all.items()]",
@@ -121,16 +123,39 @@ def compare(found: Any, wanted: Any, what: Any) -> None:
         raise AssertionError(f"{what}\n  machine: {found[shown]}\n  Python:  {wanted[shown]}")
 
 
+def substituted(names: dict[str, str], text: str) -> str:
+    """The text with some words replaced."""
+    return re.sub(r"\w+", lambda word: names.get(word[0], word[0]), text) if names else text
+
+
 class Player:
-    """The plain objects always have the classes of release 2, whose field release 1 must keep."""
+    """The plain objects have the fields of both releases, each of which must keep the other's."""
 
     def __init__(self, source: str) -> None:
-        source += MACHINE
-        self._new = load(source.replace(NEW, ""))
-        self._old = load(source) if NEW in source else self._new
-        self.names, self._hidden = self._old, "added"
-        self._plain = Plain(self._new["M"])
+        renamed = r'    \1: Annotated[\2, Stored(name="old_\1")]'
+        self._renames = bool(RENAMED.search(source))
+        source += (
+            re.sub(r"    (log|rows|timers): (.*)", renamed, MACHINE) if self._renames else MACHINE
+        )
+        self._former = {name: stored.lower() for name, _, stored in RENAMED.findall(source)}
+        first = substituted(self._former, RENAMED.sub(r"\1: \2", source))
+        self._both = load(re.sub(f"{OLD}|{NEW}|{PLAIN}", "", source))
+        self._releases = {2: load(source.replace(NEW, "")), 1: load(first.replace(OLD, ""))}
+        self._plain = Plain(self._both["M"])
+        self._choose(1)
         self.cluster = Cluster(self.names["M"], nodes=2)
+
+    def _choose(self, number: int) -> None:
+        self.names, self._hidden = self._releases[number], "added" if number == 1 else "gone"
+        words = self._former if number == 1 else {}
+        self._own = partial(substituted, words)
+        self._usual = partial(substituted, {old: name for name, old in words.items()})
+
+    def _lines(self, lines: list[str]) -> list[str]:
+        return [*map(self._own, lines)]
+
+    def _answer(self, found: Any) -> Any:
+        return [*map(self._usual, found)] if isinstance(found, list) else found
 
     def step(self, name: str, *args: Any) -> None:
         """Take one step, and compare the states."""
@@ -139,37 +164,40 @@ class Player:
             self._read(STATE)
 
     def _statements(self, lines: list[str]) -> Callable[[Any], list[str]]:
-        return lambda m: outcomes(self._new, m, lines, self._hidden)
+        return lambda m: outcomes(self._both, m, lines, self._hidden)
 
     def _read(self, lines: list[str]) -> None:
-        found = self.cluster[self.names["M"]].look(lines)
-        compare(found, self._plain.read(self._statements(lines)), lines)
+        found = self.cluster[self.names["M"]].look(self._lines(lines))
+        compare(self._answer(found), self._plain.read(self._statements(lines)), lines)
 
     def _write(self, *writes: list[str]) -> None:
         group = self.cluster.leader.group
         with mock.patch.object(group, "deliver", lambda: None):  # nothing is applied yet
-            replies = [self.cluster.later[self.names["M"]].run(lines) for lines in writes]
+            run = self.cluster.later[self.names["M"]].run
+            replies = [run(self._lines(lines)) for lines in writes]
         group.deliver()
         self.cluster.settle()
         for lines, reply in zip(writes, replies, strict=True):
             wanted = outcome(partial(self._plain.write, self._statements(lines)))
-            compare(outcome(reply.get), wanted, lines)
+            compare(self._answer(outcome(reply.get)), wanted, lines)
 
     def _stored(self, entry: str) -> Any:
-        key, value = eval(entry, self._new)
+        key, value = eval(entry, self._both)
         self._plain.write(lambda m: m.a.update({key: value}))
         return key, value
 
     def _put(self, entry: str) -> None:
-        answer = self.cluster[self.names["M"]].put(*eval(entry, self.names))
-        compare(exactly(answer), exactly(self._stored(entry)[1], self._hidden), "the answer")
+        answer = self.cluster[self.names["M"]].put(*eval(self._own(entry), self.names))
+        wanted = exactly(self._stored(entry)[1], self._hidden)
+        compare(self._usual(exactly(answer)), wanted, "the answer")
 
     def _send(self, entry: str) -> None:
         send = shape_of(self.names["M"]).methods["send"]
-        words = written(send, send.words((eval(entry, self.names),), {}))
+        words = written(send, send.words((eval(self._own(entry), self.names),), {}))
         answer = self.cluster.command(send.pinned, words[1].decode())
         received = send.answer.take(over_the_wire(answer, 3))
-        compare(exactly(received), exactly(self._stored(entry), self._hidden), "the answer")
+        wanted = exactly(self._stored(entry), self._hidden)
+        compare(self._usual(exactly(received)), wanted, "the answer")
         assert is_flattened(over_the_wire(answer, 2), over_the_wire(answer, 3))
 
     def _wait(self, seconds: int) -> None:
@@ -183,28 +211,30 @@ class Player:
         self.cluster.change_leader()
 
     def _release(self, number: int) -> None:
-        self.names, self._hidden = (self._old, "added") if number == 1 else (self._new, "")
+        self._choose(number)
         self.cluster.upgrade(self.names["M"])
 
     def _break(self, source: str) -> None:
         """Whatever a refusal advises, the fields that both releases declare must survive."""
-        extend(self.names, source)
-        advice = self._migrate(MIGRATED.format(drops=""))
-        if not self._plain.read(lambda m: m.rows) and not advice:
-            return
-        assert advice, "a release that loses a field was accepted"
-        ways = [MIGRATED.format(drops=drops) for drops in re.findall(r"drops=\[.*?\]", advice)]
-        ways += [MIGRATED.format(drops="") + CONVERTER] * ("@converts" in advice)
-        assert ways, f"the refusal gives no advice: {advice}"
-        refusal = self._migrate(ways[0])
+        rows = "Table[int, Changed]"
+        rows = f'Annotated[{rows}, Stored(name="old_rows")]' if self._renames else rows
+        migrated, last = MIGRATED.format(rows=rows), ""
+        advice = self._migrate(source + migrated)
+        if self._plain.read(lambda m: m.rows) and re.search("renamed|f4: list", source):
+            assert advice, "a release that loses a field was accepted"
+        if line := re.search(r"If it was renamed, declare `\w+(.*?)`", advice):
+            source, last = source.replace("renamed: int", f"renamed{line[1]}"), "renamed"
+        else:
+            assert not advice or "@converts" in advice, f"the refusal gives no advice: {advice}"
+            migrated += CONVERTER
+        refusal = advice and self._migrate(source + migrated)
         assert not refusal, f"the advice {advice!r} leads to {refusal!r}"
-        lines = [*STATE[:4], *STATE[5:]]
-        found = self.cluster[self.names["Migrated"]].look(
-            [*lines, "out = [(key, surviving(row)) for key, row in m.rows.items()]"]
-        )
-        surviving = self.names["surviving"]
-        rows = self._plain.read(lambda m: [(key, surviving(row)) for key, row in m.rows.items()])
-        wanted = [*self._plain.read(self._statements(lines)), exactly(rows, self._hidden)]
+        kept = "out = [(key, surviving(row), {}) for key, row in m.rows.items()]"
+        lines = [*STATE[:4], *STATE[5:], kept.format(last and "field(row, 'renamed')")]
+        found = self.cluster[self.names["Migrated"]].look(lines)
+        self._both.update({name: self.names[name] for name in ("field", "surviving")})
+        lines[-1] = kept.format(last and "field(row, 'f4')")
+        wanted = self._plain.read(self._statements(lines))
         compare(found, wanted, [f"after the advice {advice!r}"] * len(found))
 
     def _migrate(self, source: str) -> str:
@@ -215,6 +245,11 @@ class Player:
         except RaftException as error:
             return str(error)
         return ""
+
+
+def program(key: str = "str", value: str = "int", classes: str = "") -> str:
+    """The source of a program with these types, whose rows are numbers."""
+    return f"{classes}\nKey, Value, Row, INDEXES = {key}, {value}, int, dict(by=Index('rows'))\n"
 
 
 def play(source: str, steps: Sequence[Step]) -> None:

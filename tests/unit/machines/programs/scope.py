@@ -32,7 +32,7 @@ from zoneinfo import ZoneInfo
 import attrs, pydantic.dataclasses, typing_extensions
 from msgspec import Meta, Struct
 from pydantic import BaseModel
-from pyraft_fast import Index, Machine, Table, Timers, converts, read, write
+from pyraft_fast import Index, Machine, Stored, Table, Timers, converts, read, write
 from tests.unit.machines.programs.scope import Colour, Rank, Undo, first, only, outcomes, pages
 UTC = timezone.utc
 """

@@ -121,7 +121,7 @@ class Statements:
         self, rng: random.Random, item: Kind, row: Kind, words: dict[str, Callable[[], str]]
     ) -> None:
         self._rng, self._item, self._row, self._words = rng, item, row, words
-        self.is_new = False  # whether the second release runs
+        self.own = ""  # the field that only the running release has
 
     def fill(self, template: str) -> str:
         """One statement."""
@@ -139,7 +139,7 @@ class Statements:
         return line
 
     def _value(self, kind: Kind, is_key: bool = False) -> str:
-        return value(self._rng, kind, self.is_new, is_key)
+        return value(self._rng, kind, self.own, is_key)
 
     def _change(self, path: str, kind: Kind) -> str:
         """A statement that changes something in the value at `path`, or else just reads it."""

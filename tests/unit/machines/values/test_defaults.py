@@ -73,7 +73,7 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
         run.directly(lambda m: m.by_id.keys())
     with pytest.raises(TryAgain, match=r"m.t\['a'\] is still waiting for the default"):
         run.directly(lambda m: m.t["a"])
-    ((title, items),) = fills(run.lineage.newest, "t")
+    ((_, title, items),) = fills(run.lineage.newest, "t")
     written = second(7)
     run(lambda m: m.t.update(b=written))  # between the leader's look and its log entry
     run.versions.apply(run.node, step_words(run.lineage, "migrate", "fill", title, items))

@@ -77,9 +77,9 @@ def test_a_new_type_is_not_stored_like_its_base() -> None:
 
     old = Bench(machine({"t": dict[str, Cents]})).migrate()
     old(lambda m: m.t.update(a=5))
-    for new in (machine({"t": dict[str, int]}), converting(text)):
-        with pytest.raises(CommandError, match="stored as NewType of int, but declared as int"):
-            Bench(new, before=old).migrate()
+    with pytest.raises(CommandError, match="stored as NewType of int, but declared as int"):
+        Bench(converting(text), before=old).migrate()
+    assert Bench(machine({"t": dict[str, int]}), before=old).migrate()(lambda m: m.t["a"]) == 5
     assert Bench(converting(label), before=old).migrate()(lambda m: m.t["a"]) == "<5>"
 
 

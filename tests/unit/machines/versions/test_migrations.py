@@ -34,7 +34,8 @@ def record(*fields: Any) -> Any:
         (record(("a", int, 0)), {}, record(("b", int, 0)), r"t\[\].a is stored, but no longer"),
         (record(), {}, record(("b", int)), r"t\[\].b is declared, but not stored"),
         (list[int], [], list[str], "stored as int, but declared as str"),
-        (int, 1, int | None, r"stored as int, but declared as int \| None"),
+        (bytes, b"1", bytes | None, r"stored as bytes, but declared as bytes \| None"),
+        (int, 1, int | None, ""),
         (Literal["a", "b"], "a", Literal["a"], "declared as 'a'"),
         (record(), {}, record(("b", int, 0)), ""),
         (list[int], [], list[int | None], ""),
@@ -90,9 +91,8 @@ def test_removing_a_field_of_a_record_never_deletes_the_records(is_dict: bool) -
 
     old = Bench(machine({"t": dict[str, OldTicket] if is_dict else OldTicket})).migrate()
     old(lambda m: setattr(m, "t", {"a": OldTicket("jam")} if is_dict else OldTicket("jam")))
-    with pytest.raises(CommandError, match=r"legacy is stored.*@converts\('t'\)") as refusal:
-        migrated()
-    assert "drops" not in str(refusal.value)
+    path = "t[].legacy" if is_dict else "t.legacy"
+    assert migrated() == migrated(drops=[path]) == Ticket("jam")
     with pytest.raises(CommandError, match=r"would delete all of t, not just t(\[\])?.legacy"):
         migrated(drops=["t"])
     assert migrated({"step": converts("t")(without_legacy)}) == Ticket("jam")
@@ -171,7 +171,7 @@ def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> Non
 
 
 def test_the_releases_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = (ROOT / "docs" / "upgrading.md").read_text()
+    page = (ROOT / "docs" / "changing.md").read_text()
     names = ("v1", "v2", "v3", "with_total")
     for name, code in zip(names, re.findall(r"(?s)```python\n(.*?)```", page), strict=False):
         (tmp_path / f"{name}.py").write_text(code)

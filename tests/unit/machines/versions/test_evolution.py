@@ -1,0 +1,340 @@
+"""Changes that need no migration, and the advice for those that a release has left out."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, make_dataclass, replace
+from typing import Annotated, Any
+
+import pytest
+from msgspec.msgpack import decode
+from pydantic import BaseModel
+
+from pyraft_fast import Machine, Stored, Timer, Timers, converts, read, write
+from pyraft_fast.errors import CommandError, ConfigError, TryAgain
+from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench, machine
+
+PROGRAM = """
+from dataclasses import dataclass
+from typing import Annotated
+from pyraft_fast import Machine, Stored, Timers, read, write
+
+@dataclass
+class Hound:
+    tricks: int
+
+@dataclass
+class Cat:
+    lives: int
+
+@dataclass(kw_only=True)
+class Ticket:
+    title: str = ""
+    votes: int = 0
+
+class Desk(Machine):
+    tickets: dict[int, Ticket]
+    pet: Hound | Cat | None = None
+    opened: int = 0
+
+    @write
+    def fill(self) -> None:
+        self.tickets[1], self.pet, self.opened = Ticket(title="jam", votes=2), Hound(3), 7
+
+    @read
+    def show(self) -> str:
+        return repr([self.tickets[1], self.pet, self.opened])
+"""
+SHOWN = "[Ticket(title='jam', votes=2), Hound(tricks=3), 7]"
+
+
+def desk(source: str) -> Any:
+    names: dict[str, Any] = {"__name__": __name__}
+    exec(compile(source, "desk.py", "exec", dont_inherit=True), names)
+    return names["Desk"]
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    first = desk(PROGRAM)
+    with Cluster(first, nodes=1) as cluster:
+        cluster[first].fill()
+        yield cluster
+
+
+def deployed(cluster: Cluster, source: str) -> Any:
+    cluster.upgrade(kind := desk(source))
+    return cluster[kind].show()
+
+
+def advised(cluster: Cluster, source: str) -> list[str]:
+    with pytest.raises(CommandError) as refusal:
+        deployed(cluster, source)
+    return re.findall("`(.*?)`", str(refusal.value))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "declaration"),
+    [("title", "subject", "subject: str"), ("opened", "count", "count: int"), ("Hound", "Dog", "")],
+)
+def test_the_advice_for_a_rename_keeps_the_data_both_ways(
+    cluster: Cluster, old: str, new: str, declaration: str
+) -> None:
+    source = PROGRAM.replace(old, new)
+    line = advised(cluster, source)[0]
+    source = source.replace(declaration, line) if declaration else source
+    assert deployed(cluster, source.replace("Dog |", f"{line} |")) == SHOWN.replace(old, new)
+    assert deployed(cluster, PROGRAM) == SHOWN
+
+
+def test_a_field_may_take_the_place_of_another_if_the_class_says_so(cluster: Cluster) -> None:
+    source = PROGRAM.replace("title", "author")
+    line = advised(cluster, source)[1]
+    assert "author=''" in deployed(cluster, source.replace("author: str", line))
+    assert deployed(cluster, PROGRAM) == SHOWN
+
+
+def test_the_advice_for_a_required_field_fills_old_items(cluster: Cluster) -> None:
+    source = PROGRAM.replace("    votes: int = 0", "    votes: int = 0\n    channel: str")
+    [line] = advised(cluster, source)
+    for missing in ("'mail'", "'phone'"):  # the first one is stored
+        fixed = source.replace("channel: str", line.replace("...", missing))
+        assert "votes=2, channel='mail'" in deployed(cluster, fixed)
+
+
+@pytest.mark.parametrize("line", ["    votes: int = 0\n", "    opened: int = 0\n"])
+def test_the_data_of_a_removed_field_stay_and_keep_their_type(cluster: Cluster, line: str) -> None:
+    without = PROGRAM.replace(line, "").replace(", self.opened]", "]")
+    assert "jam" in deployed(cluster, without)
+    retyped = PROGRAM.replace(line, line.replace("int = 0", "str = 'new'"))
+    [advice] = advised(cluster, retyped)
+    assert "'new'" in deployed(cluster, retyped.replace(line.strip()[:-7] + "str", advice))
+    assert deployed(cluster, PROGRAM) == SHOWN
+
+
+def test_drops_deletes_a_removed_field_and_frees_its_name(cluster: Cluster) -> None:
+    without = PROGRAM.replace("    votes: int = 0\n", "")
+    deployed(cluster, without.replace("(Machine)", '(Machine, drops=["tickets[].votes"])'))
+    stored = cluster.leader.node.store.databases.enter("desk.tickets").data["1"]
+    assert decode(stored) == {"title": "jam"}
+    assert "votes='no'" in deployed(cluster, PROGRAM.replace("votes: int = 0", "votes: str = 'no'"))
+
+
+@pytest.mark.parametrize(("wider", "value"), [(float, 2.5), (int | None, None), (int | str, "x")])
+def test_a_simple_value_can_be_widened_and_never_reads_wrong(wider: Any, value: Any) -> None:
+    narrow = machine({"t": dict[str, int], "n": int}, {"n": 1})
+    old = Bench(narrow).migrate()
+    old(lambda m: m.t.update(a=5))
+    new = Bench(machine({"t": dict[str, wider], "n": wider}, {"n": 1}), before=old).migrate()
+    assert new(lambda m: repr([m.t["a"], m.n])) == ("[5.0, 1.0]" if wider is float else "[5, 1]")
+    new(lambda m: m.t.update(b=6, c=value))
+    back = Bench(narrow, before=new).migrate()
+    assert back(lambda m: repr([m.t["a"], m.t["b"]])) == "[5, 6]"
+    with pytest.raises(TryAgain, match="only another release"):
+        back(lambda m: m.t["c"])
+
+
+def test_an_assigned_item_keeps_unknown_fields_unless_its_key_was_removed() -> None:
+    old, new = (make_dataclass("R", [("a", int), *more]) for more in ([], [("b", int, 0)]))
+    first = Bench(machine({"t": dict[str, new]})).migrate()
+    first(lambda m: m.t.update(kept=new(1, 7), removed=new(1, 8)))
+    second = Bench(machine({"t": dict[str, old]}), before=first)
+    second(lambda m: m.t.update(kept=old(2)))
+    second(lambda m: (m.t.pop("removed"), m.t.update(removed=old(2))))
+    third = Bench(machine({"t": dict[str, new]}), before=second)
+    assert third(lambda m: m.t.copy()) == {"kept": new(2, 7), "removed": new(2, 0)}
+
+
+def test_the_loss_of_an_unknown_field_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    old, new = (make_dataclass("R", [("a", int), *more]) for more in ([], [("b", int, 0)]))
+    first = Bench(machine({"log": list[new]})).migrate()
+    first(lambda m: m.log.append(new(1, 7)))
+    Bench(machine({"log": list[old]}), before=first)(lambda m: m.log.__setitem__(0, old(2)))
+    assert "the field 'b', which this release does not know (1 so far)" in caplog.text
+
+
+def test_an_empty_field_is_retyped_only_once_its_class_is_in_charge() -> None:
+    old = Bench(narrow := machine({"t": dict[str, int]})).migrate()
+    new = Bench(machine({"t": dict[str, str]}), before=old)
+    new.lineage.examine()
+    with pytest.raises(TryAgain, match="once all nodes run it"):
+        new(lambda m: m.t.update(a="x"))
+    new.migrate()(lambda m: m.t.update(a="x"))
+    with pytest.raises(CommandError, match="stored as str, but declared as int"):
+        Bench(narrow, before=new).migrate()
+
+
+class Ticket(BaseModel):
+    subject: Annotated[str, Stored(name="title")]
+    channel: Annotated[str, Stored(missing="mail")]
+
+
+@dataclass
+class Note:
+    text: Annotated[str, Stored(name="body")]
+
+
+class Office(Machine):
+    latest: Annotated[Ticket | None, Stored(name="last")] = None
+    notes: Annotated[dict[int, Note], Stored(name="memos")]
+
+    @write
+    def put(self, ticket: Ticket) -> list[str]:
+        self.latest = ticket
+        return sorted(ticket.model_fields_set)
+
+    @write
+    def note(self, note: Note) -> Note:
+        self.notes = {1: note}
+        return self.notes[1]
+
+
+def test_people_see_the_names_of_the_class() -> None:
+    with Cluster(Office, nodes=1) as cluster:
+        assert cluster[Office].put(Ticket(subject="a", channel="b")) == ["channel", "subject"]
+        cluster.command("office.put", '{"subject":"jam"}')
+        for name in ("text", "body"):
+            assert cluster.command("office.note", f'{{"{name}":"hi"}}') == {"text": "hi"}
+        shown = cluster.command("RAFT.STATE", "office")
+        assert '"latest": {"type": "Ticket | None", "value": {"subject": "jam", "channel"' in shown
+        assert '"notes"' in shown and "memos" not in shown
+        assert next(cluster.node.changes(Office)).value.keys() == {"latest", "notes"}
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ([("a", Annotated[str, Stored(name="b")] | None)], "around the whole type"),
+        ([("a", Annotated[Note, Stored(name="b")] | None)], "around the whole type"),
+        ([("a", list[Annotated[str, Stored(name="b")]])], "around the whole type"),
+        ([("a", Annotated[str, Stored(name="b")]), ("b", str)], "under the same name"),
+        ([("a", Annotated[int, Stored(missing="x")])], "R.a cannot have 'x'"),
+    ],
+)
+def test_a_stored_that_makes_no_sense_is_refused(fields: list[Any], message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        shape_of(machine({"t": dict[str, make_dataclass("R", fields)]}))
+
+
+class Euros(Machine, name="bank"):
+    balance: int = 0
+    timers: Timers
+
+    @write
+    def promise(self, euros: int) -> None:
+        self.timers.after(60).credit(euros)
+
+    @write
+    def credit(self, euros: int) -> None:
+        self.balance += euros
+
+    @read
+    def get(self) -> int:
+        return self.balance
+
+
+def test_a_migration_must_say_what_the_arguments_of_its_timers_mean() -> None:
+    class Forgetful(Euros, name="bank", version=2): ...
+
+    class Cents(Euros, name="bank", version=2):
+        @converts("timers")
+        @staticmethod
+        def to_cents(old: Timer) -> Timer:
+            return replace(old, arguments=[old.arguments[0] * 100])
+
+    with Cluster(Euros, nodes=1) as cluster:
+        cluster[Euros].promise(50)
+        with pytest.raises(CommandError, match=r"wait for 'credit' .*@converts\('timers'\)"):
+            cluster.upgrade(Forgetful)
+        cluster.upgrade(Cents)
+        cluster.pass_time(61)
+        assert cluster[Cents].get() == 5000
+
+
+def test_a_timer_whose_argument_was_renamed_waits_for_the_advice() -> None:
+    timed = (
+        PROGRAM
+        + """
+    timers: Timers
+
+    @write
+    def later(self) -> None:
+        self.timers.after(5).post(Letter(text="hi"))
+
+    @write
+    def post(self, letter: Letter) -> None:
+        self.tickets[1].title = letter.text
+"""
+    )
+    timed = timed.replace("class Desk", "@dataclass\nclass Letter:\n    text: str = ''\nclass Desk")
+    renamed = timed.replace("text", "body")
+    with Cluster(first := desk(timed), nodes=1) as cluster:
+        cluster[first].fill()
+        cluster[first].later()
+        deployed(cluster, renamed)
+        [why] = cluster.leader.node.machines.versions.misfit_timers()
+        cluster.pass_time(6)
+        line = re.findall(r"Stored\(.*?\)", why)[0]
+        fixed = renamed.replace("body: str", f"body: Annotated[str, {line}]")
+        assert "jam" in deployed(cluster, fixed)
+        cluster.pass_time(10)
+        assert "title='hi'" in deployed(cluster, fixed)
+
+
+def test_after_keeps_its_delay_and_at_its_time_when_the_clock_is_set_back() -> None:
+    run = Bench(Euros).migrate()
+    run.store.now_ms = 10**12
+    run(lambda m: (m.timers.after(5, key="a").credit(1), m.timers.at(m.now, key="b").credit(1)))
+    run.store.agree(run.store.agreement._replace(shift_ms=-7_200_000))
+    calls = run.versions.earliest_timers(run.store.wall_ms, 10)
+    assert [(key, due_ms - run.store.wall_ms) for _, key, due_ms, *_ in calls] == [
+        ("a", 5000), ("b", 7_200_000),
+    ]  # fmt: skip
+
+
+class Accounts(Machine):
+    users: dict[int, str]
+
+    @write
+    def add(self, id: int, name: str) -> int:
+        self.users[id] = name
+        return len(self.users)
+
+
+class Front(Accounts): ...
+
+
+class EmptyFront(Front, name="front", version=2, earlier=[Front], drops=["users"]):
+    def migrate(self, version: int) -> None:
+        for id, name in self.users.items():
+            self.other(Accounts).add(id, name)
+
+
+@pytest.mark.parametrize("count", [1, 2500])
+def test_a_new_machine_waits_for_the_migration_that_fills_it(count: int) -> None:
+    old = Bench(Front).migrate()
+    old(lambda m: m.users.update(dict.fromkeys(range(count), "ann")))
+    run = Bench(EmptyFront, Accounts, before=old)
+    with pytest.raises(TryAgain, match="waits for the migration of front"):
+        run.command("accounts.add", -1, "bob")
+    assert "accounts waits" in run.versions.standing()["machines_waiting"]
+    if count > 2000:  # as on a real node
+        with pytest.raises(CommandError, match="cannot walk more than 2,000 items"):
+            run.migrate()
+    else:
+        assert run.migrate().command("accounts.add", -1, "bob") == 2
+
+
+def test_a_caller_catches_its_own_copy_of_an_earlier_error() -> None:
+    old_error, new_error = (type("Missing", (LookupError,), {}) for _ in range(2))
+
+    def fail(self: Any) -> None:
+        raise old_error
+
+    first = machine({"n": int}, {"n": 0, "fail": read(fail), "__module__": __name__})
+    second = machine({"n": int}, {"fail": read(since=1)(fail)}, version=2, earlier=[first])
+    with Cluster(second, nodes=1) as cluster, pytest.raises(new_error):
+        cluster.node.sync[second].fail()
