@@ -62,6 +62,7 @@ nav:
           - client.md
           - handlers.md
           - testing-programs.md
+          - changing.md
           - applications.md
           - zookeeper.md
       - Running a cluster:
@@ -72,7 +73,6 @@ nav:
           - users.md
           - monitoring.md
           - upgrading.md
-          - changing.md
           - troubleshooting.md
   - Reference:
       - api.md
