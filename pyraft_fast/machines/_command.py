@@ -17,7 +17,7 @@ from pyraft_fast.machines._classes.shape import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.runner import CommandRun, GapScreen
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._values.arguments import Preparation
+from pyraft_fast.machines._values.arguments import Preparation, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
 
@@ -83,8 +83,8 @@ class MachineCommand:
         run: CommandRun = CommandRun(
             self._transaction, release.machine, method.name, method.positional,
             [param.form.kind if is_plain(param) else None for param in method.parameters],
-            [_reader(method, parameter) for parameter in method.parameters],
-            None if method.more is None else _reader(method, method.more), method.answer,
+            [self._reader(method, parameter) for parameter in method.parameters],
+            None if method.more is None else self._reader(method, method.more), method.answer,
             lambda words, nothing: waiting(lineage, run, executor, words, nothing),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
@@ -93,6 +93,14 @@ class MachineCommand:
         if method.is_write and version > 1:
             run.screen = _screen(method)
         return run
+
+    def _reader(self, method: Method, parameter: Parameter) -> Callable[..., Any]:
+        """The parser of an argument while its command runs. A write's were checked before."""
+        if not method.is_write:
+            return parameter.read if parameter.intake is None else parameter.intake.accept
+        if not parameter.form.classes:
+            return parameter.read
+        return keeping_unknown(parameter.read, parameter.form, self._transaction.note_unknown)
 
     def _handler(self, version: int) -> Handler:
         """A plain function, since the handler table reads a command's properties from it."""
@@ -154,12 +162,6 @@ def _in_between(transaction: MachineTransaction, run: CommandRun, words: Words) 
         return run.read(words)
     finally:
         transaction.command, transaction.is_write, transaction.is_open = command, is_write, True
-
-
-def _reader(method: Method, parameter: Parameter) -> Callable[..., Any]:
-    """The parser of an argument while its command runs. A write's were checked before the log."""
-    intake = parameter.intake
-    return parameter.read if intake is None or method.is_write else intake.accept
 
 
 def _screen(method: Method) -> GapScreen | None:

@@ -35,6 +35,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask, Calls
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._versions.lineage import classes_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._consensus import ENTRY_SECONDS, Group
 from pyraft_fast.testing._elsewhere import NotRun, elsewhere
@@ -250,6 +251,9 @@ class Cluster:
         Each replaces the machine of the same name. The commands so far are compared first. Raises
         CommandError for a change that a real cluster would refuse.
         """
+        for kind in machines:
+            for cls in classes_of(kind).values():
+                shape_of(cls)  # raises before any node has stopped
         with self._lock:
             with contextlib.suppress(CommandError):  # an earlier upgrade was refused, and said so
                 self._migrate()

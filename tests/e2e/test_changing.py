@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import WAIT_SECONDS, eventually, free_port
-from tests.e2e.test_web_servers import ENVIRONMENT, EXAMPLES, WebServer
+from tests.e2e.web_servers import ENVIRONMENT, EXAMPLES, WebServer
 
 FIRST = (EXAMPLES / "fastapi-wallet" / "ledger.py").read_text()
 FIRST = FIRST.replace("Page, Timers", "Page, Stored, Timers")

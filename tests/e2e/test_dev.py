@@ -79,6 +79,9 @@ def test_a_program_runs_as_a_cluster_that_survives_its_leader(tmp_path: Path) ->
         dev.type("r")
         dev.status(survivor, 0)
         eventually(lambda: all(f"node {n} | " in dev.text() for n in (1, 2, 3)), what=dev.text)
+        dev.type("e")
+        eventually(lambda: "Deleted the data" in dev.text())
+        eventually(lambda: "last: int = 0" in command("state", "orders", "-a", survivor)[1])
         dev.process.send_signal(signal.SIGINT)
         assert dev.process.wait(WAIT_SECONDS) == 0
         assert all(map(free_port, dev.ports))

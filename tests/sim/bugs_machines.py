@@ -34,7 +34,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "replaced-timer-runs",
         "the call for a timer runs the later timer that has replaced it",
-        ("machines._classes.timers:TimerTable.fire", "_ms(timer.due) != due_ms or ", ""),
+        ("machines._classes.timers:TimerTable.fire", "_ms(self._due(timer)) == due_ms", "due_ms"),
     ),
     bug(
         "blind-to-flight",
@@ -69,7 +69,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "unknown-field-dropped",
         "older code stores an item without the fields that it does not know",
-        ("machines._values.unknown_fields:UnknownFields.restore", "if has_grown", "if False"),
+        ("machines._values.unknown_fields:UnknownFields.restored", "if data ==", "if 1 or"),
     ),
     bug(
         "parts-without-check",

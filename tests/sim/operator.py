@@ -150,7 +150,9 @@ class Operator:
             raft = machine.raft
             if machine.wants_out or raft is None:
                 continue
-            if self.simulation.replace_after_seconds and raft.role is Role.REMOVED:
+            is_told = raft.role is Role.REMOVED or "empty its folder" in machine.log[-200:]
+            if self.simulation.replace_after_seconds and is_told:
+                machine.log = ""
                 machine.log_event("was removed for its silence, and starts over")
                 machine.kill()
                 machine.is_rotten = machine.is_of_the_past = False

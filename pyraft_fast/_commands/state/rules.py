@@ -23,5 +23,6 @@ SCRIPTED_WAITS: Final = 6  # scripts may call blocking commands, which return at
 SHORT_NUMBERS: Final = 6  # a script passes 0.1 to a command as 0.1, not as 0.10000000000000001
 TRIMMED_LAG: Final = 6  # a group's lag leaves out entries that were trimmed before it read them
 REMOVED_FIELDS: Final = 6  # the catalog remembers the removed fields whose data stay
+TIMER_CALLS: Final = 6  # it also remembers the parameters of the writes that timers may call
 CLOCK_SET_BACK: Final = 6  # Schedule goes on after the clock is corrected
 TRUE_IN_UNIONS: Final = 6  # a machine's answer of type `int | bool` or Any tells True from 1

@@ -84,7 +84,7 @@ class DirectReads:
         if read.fines > FINES_MAX:
             return None
         if self._burst_ns > BURST_NS:
-            self._burst_ns = 0
+            self._burst_ns, self._gave_way_ns = 0, -BURST_NS  # even if the clock stands still
             if not self._await_turn():
                 return None
         entries_lock, data_lock = queue.lock, self._host.data_lock

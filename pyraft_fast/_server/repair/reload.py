@@ -127,7 +127,7 @@ class Reload:
         if is_majority and nid == self._host.nid and best.rank > 1:
             self.accept()
         elif is_majority and nid == self._host.nid and isinstance(error, Overruled):
-            self._host.log_error("no node has the declared data any more, so this node's count")
+            self._host.log_error("no node has the declared data any more, so this node's are kept")
             self._goes_on, self._ask_at = True, 0.0
         elif self._loop.time() - self._since >= (
             SOURCE_SECONDS + isinstance(error, Overruled) if is_majority else HELP_SECONDS

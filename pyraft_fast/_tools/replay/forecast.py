@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pyraft_fast._commands.state.agreement import LEVEL, MACHINES, Meaning
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, Meaning
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
@@ -18,8 +18,9 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
     """The `changes`, `warnings`, and what is `refused`. `store` holds the backup and is changed."""
     changes, refused = list(_commands(store, machines, offers)), []
     warnings: list[str] = []
+    level = max(store.level, LEVEL_MIN)
     if not is_converting(store):  # the level rises only after that
-        store.agree(store.agreement._replace(level=LEVEL))
+        store.agree(store.agreement._replace(level=level))
     for name in sorted(store.databases.enter(MACHINES).data.keys() - machines.lineages.keys()):
         changes.append(f"{name} is not in this program; its data stay")
     for lineage in machines.in_order():
@@ -29,7 +30,7 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         try:
             for words in machines.entries_at_once(lineage):
                 if words[3] == "switched":
-                    store.agree(store.agreement._replace(level=LEVEL))
+                    store.agree(store.agreement._replace(level=level))
                     changes += _migration(lineage)
                 machines.apply(None, words)
         except CommandError as error:
@@ -51,7 +52,9 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
     removals += [
         f"removes {name}.{path}; its data stay" for path in removed if path not in release.dropped
     ]
-    return removals, [
+    idle = release.dropped.keys() - {*entry.removed, *removed}
+    notes = [f"drops names {path}, but no removed field is stored there" for path in sorted(idle)]
+    return removals, notes + [
         f"{name}.{note}; the running release cannot read such values, in the rollout or after a "
         "rollback"
         for one in found

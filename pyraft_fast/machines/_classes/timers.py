@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from abc import abstractmethod
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
@@ -42,6 +42,7 @@ EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MILLISECOND: Final = timedelta(milliseconds=1)
 RETRY_SECONDS_MAX: Final = 600
 PAGE_TIMERS: Final = 100
+COMMAND_OF: Final[Any] = msgspec.msgpack.Decoder(msgspec.defstruct("Call", ["command"])).decode
 REASONS_MAX: Final = 5
 KEY_LENGTH_SHOWN: Final = 1000
 
@@ -212,7 +213,7 @@ class TimerTable(StoredDict):
             arguments = self._arguments(timer.command, timer.arguments)
             method = self._writes[timer.command]
             for form, at in _with_records(method, timer.arguments):
-                self.transaction.note_unknown(at, form, timer.arguments[at], arguments[at])
+                self.transaction.note_unknown(None, form, timer.arguments[at], arguments[at])
             method.positional(machine, *arguments)
         except Unavailable as refusal:  # the leader would take it for an outage, and try at once
             raise CommandError(str(refusal)) from refusal
@@ -304,6 +305,13 @@ class LaterCalls:
 
     def __getattr__(self, name: str) -> Callable[..., None]:
         return self.__setter(name)
+
+
+def commands_in(table: StoredDict, skipped: Container[str] = ()) -> Counter[str]:
+    """How many of the stored timers wait for each command. It needs no index."""
+    return Counter(
+        COMMAND_OF(stored).command for key, stored in table.data.pairs() if key not in skipped
+    )
 
 
 def _distinct(index: Index[Timer], field: str) -> Iterator[str]:

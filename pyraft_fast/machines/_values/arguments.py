@@ -13,10 +13,18 @@ from typing import Any
 
 import msgspec
 
-from pyraft_fast.machines._values.codecs import NEW_ARGUMENT, NEW_TEXT
+from pyraft_fast.machines._values.codecs import (
+    ARGUMENT,
+    CALL,
+    INNER_ARGUMENT,
+    NEW_ARGUMENT,
+    NEW_TEXT,
+)
 from pyraft_fast.machines._values.messages import misfit
+from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.records import may_assign
-from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._values.unknown_fields import UnknownFields
+from pyraft_fast.machines._values.value_type import PREPARED, ValueType
 
 
 def reading(form: ValueType, what: str) -> Callable[..., Any]:
@@ -29,6 +37,32 @@ def reading(form: ValueType, what: str) -> Callable[..., Any]:
             raise misfit(form.title, what, word, None if form.is_simple else error) from None
 
     return read
+
+
+def keeping_unknown(
+    read: Callable[..., Any], form: ValueType, note: Callable[..., None]
+) -> Callable[..., Any]:
+    """A `reading` that calls `note` if a Python caller's class has more fields than ours."""
+
+    def read_noting(word: Any, is_typed: bool = False) -> Any:
+        _reset_notes()
+        value = read(word, is_typed)
+        if is_typed and _has_met_unknown():
+            note(None, form, form.data_in(word), value)
+        return value
+
+    return read_noting
+
+
+def _reset_notes() -> None:
+    ARGUMENT.has_unknown = INNER_ARGUMENT.has_unknown = NEW_ARGUMENT.has_unknown = False
+    CALL.has_unknown = False
+
+
+def _has_met_unknown() -> bool:
+    """Whether an argument may have had unknown fields. Another thread may cause a false alarm."""
+    is_noted = ARGUMENT.has_unknown or INNER_ARGUMENT.has_unknown or NEW_ARGUMENT.has_unknown
+    return is_noted or CALL.has_unknown
 
 
 class ArgumentIntake:
@@ -58,11 +92,17 @@ class ArgumentIntake:
         # Only a prepared word names a time zone, so that no earlier release finds one in the log.
         varies = (self._has_hooks and not is_typed) or form.traits.has_validators
         varies = varies or form.lacks_generated(word) or form.names_zone(word)
+        _reset_notes()
         value = self.accept(word, is_typed) if varies or self._is_checked else None
         if not varies:
             return word
         try:
-            return form.plain(value, False) if form.traits.takes_bytes else form.prepared(value)
+            data = form.plain(value, not form.traits.takes_bytes)
+            if is_typed and _has_met_unknown():
+                unknown = UnknownFields()
+                unknown.note(None, form, form.data_in(word), value)
+                data = unknown.restore(None, form, decode(encode(data)), value)
+            return data if form.traits.takes_bytes else PREPARED + encode(data)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form.title, self._what, word, error) from None
 

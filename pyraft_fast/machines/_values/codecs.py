@@ -38,6 +38,7 @@ from pyraft_fast.machines._values.plain import (
 )
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
+GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
 UTC: Final = timezone.utc
 SEQUENCES: Final = (list, tuple, set, frozenset)
 LISTED: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`
@@ -622,7 +623,7 @@ class RecordCodec(Codec):
             if value is not items[at] or fields is not given:
                 fields[slot.name] = value
             known += 1
-        if len(data) > known and len(data) > known + (TAG in given):
+        if len(data) > known and len(data) > known + (TAG in given) + (GIVEN in given):
             purpose.has_unknown = True
         return fields
 

@@ -15,6 +15,7 @@ from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values import models, records
 from pyraft_fast.machines._values.codecs import (
+    GIVEN,
     INNER_ARGUMENT,
     SHOW,
     STORE,
@@ -31,7 +32,6 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.plain import decode, encode, plain
 
-GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
 MAXLEN: Final = "@maxlen"  # in the first element of a deque that has one
 EXTRAS: Final = Anything(Any)
 

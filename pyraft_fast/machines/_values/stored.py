@@ -52,5 +52,6 @@ def misplaced() -> ValueError:
     """The error for a `Stored` that would have no effect."""
     return ValueError(
         "Stored(...) belongs around the whole type of a field, as in Annotated[str | None, "
-        "Stored(...)], or around one of several classes in a union"
+        "Stored(...)], or around one of several classes in a union. A parameter takes a default "
+        "instead"
     )

@@ -5,8 +5,8 @@ it ships an order, the note must stay. So a write remembers such fields for each
 fetches. An object that it stores gets those of the first of these that exists:
 
 1. the same object;
-2. an object of its class with equal known fields, which the value no longer has, as after a copy;
-3. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE.
+2. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE;
+3. an object of its class with equal known fields, which the value no longer has, as after a copy.
 
 Its position in a list counts for nothing. If Ann leaves, Bob must not inherit her `is_admin`.
 """
@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 from pyraft_fast.machines._values.codecs import (
     ENCODE,
+    GIVEN,
     TAG,
     Choice,
     Codec,
@@ -29,7 +30,7 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.rare_codecs import GIVEN, Tagged
+from pyraft_fast.machines._values.rare_codecs import Tagged
 from pyraft_fast.machines._values.value_type import ValueType
 
 logger = logging.getLogger(__name__)
@@ -58,11 +59,34 @@ class Record(NamedTuple):
         """The same for records whose class and known fields are equal."""
         return self.codec.cls, encode(self.codec.lower(self.value, ENCODE))
 
+    def is_dropped(self, name: str, paths: set[str]) -> bool:
+        """Whether one of these paths names its field. In a recursive class, any depth counts."""
+        if self.codec.is_recursive:
+            starts = (path.rpartition(".") for path in paths)
+            return any(last == name and self.path.startswith(start) for start, _, last in starts)
+        return f"{self.path}.{name}" in paths
+
+    def may_be_copied_to(self, other: Record) -> bool:
+        """A copy has the very same strings. So a new `Plan("free")` is no copy of Ann's."""
+        texts = [_texts(one.codec.lower(one.value, ENCODE)) for one in (self, self, other)]
+        # `lower` makes some strings anew each time, such as that of a path.
+        return all(
+            ours is theirs or ours is not again for ours, again, theirs in zip(*texts, strict=False)
+        )
+
+
+def _texts(data: Any) -> Iterator[str]:
+    if isinstance(data, dict | list | tuple):
+        for part in data.values() if isinstance(data, dict) else data:
+            yield from _texts(part)
+    elif type(data) is str:
+        yield data
+
 
 class UnknownFields:
     """The fields of another release in the values that one write has fetched.
 
-    A `place` is a store's title and an item's name.
+    A `place` is a store's title and an item's name, or None for an argument.
     """
 
     def __init__(self) -> None:
@@ -77,7 +101,9 @@ class UnknownFields:
 
     def note(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
         """Remember the objects in a value that was just made from these decoded data."""
-        records = self.by_place[place] = [*records_in(form.codec, data, value)]
+        records = [*records_in(form.codec, data, value)]
+        if place is not None:
+            self.by_place[place] = records
         for record in records:
             self._by_object[id(record.value)] = record
             self._by_contents[record.contents].append(record)
@@ -85,16 +111,9 @@ class UnknownFields:
     def restore(self, place: Any, form: ValueType, data: Any, value: Any) -> Any:
         """Add unknown fields to the decoded data of a value that replaces the one at `place`."""
         records, before = [*records_in(form.codec, data, value)], self.by_place.get(place, [])
-        taken, own = {id(record.value) for record in records}, {*map(id, before)}
-        new = set()
+        taken, new = {id(record.value) for record in records}, set()
         for record in records:
-            source = self._by_object.get(id(record.value))
-            if source is None:
-                alike = self._by_contents.get(record.contents, ())
-                sources = [one for one in alike if id(one.value) not in taken]
-                sources.sort(key=lambda one: id(one) not in own)
-                sources += [] if record.path else [one for one in before[:1] if not one.path]
-                source = next((one for one in sources if one.codec.cls is record.codec.cls), None)
+            source = self._by_object.get(id(record.value)) or self._source(record, before, taken)
             if source is None:
                 new.add(record.path)
                 continue
@@ -102,12 +121,22 @@ class UnknownFields:
             for name, item in source.unknown.items():
                 if isinstance(record.data, list):
                     record.data.extend([item] * (name == len(record.data)))
-                elif f"{record.path}.{name}" not in form.traits.dropped:
+                elif not record.is_dropped(name, form.traits.dropped):
                     record.data.setdefault(name, item)
         for record in before if new else ():
             if record.path in new and id(record.value) not in taken:
                 self._count_losses(place, record)
         return data
+
+    def _source(self, record: Record, before: list[Record], taken: set[int]) -> Record | None:
+        """The object whose unknown fields a new one gets. `before` are those of the same place."""
+        is_item = before and not (record.path or before[0].path)
+        if is_item and before[0].codec.cls is record.codec.cls:
+            return before[0]
+        alike = self._by_contents.get(record.contents, ())
+        free, own = [one for one in alike if id(one.value) not in taken], {*map(id, before)}
+        copied = (one for one in free if one.may_be_copied_to(record))
+        return next((one for one in free if id(one) in own), None) or next(copied, None)
 
     def _count_losses(self, place: Any, record: Record) -> None:
         for name in record.unknown:
@@ -135,6 +164,8 @@ def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[
     elif isinstance(codec, Choice):
         inner = [("", codec.member(data), data, value)]
     elif isinstance(codec, RecordCodec):
+        if not isinstance(data, list | tuple if codec.is_array else dict):  # pydantic has read it
+            return
         yield Record(path, codec, data, value)
         fields, get = codec.by_name(data), dict.get if isinstance(value, dict) else getattr
         inner = [

@@ -17,6 +17,8 @@ cdef class ValueType:
     @cython.locals(text=str)
     cpdef read(self, word, bint is_typed=*)
     cpdef parse(self, word, Purpose purpose)
+    cpdef data_in(self, word)
+    cpdef bint is_prepared(self, word) except -1
     cpdef plain(self, value, bint has_zones=*)
     cpdef reply(self, value, bint is_typed, bint has_booleans=*)
     cpdef str name(self, key)

@@ -90,24 +90,23 @@ class ValueType:
 
     def parse(self, word: Any, purpose: Purpose) -> Any:
         """The same for any purpose. Also raises DecodeError."""
-        if type(word) is str:
-            if self.kind is bytes:
-                word = word.encode("utf-8", "surrogateescape")
-            elif self.traits.has_parts and word[:1] in ("{", "["):
-                is_exact = kinds.DecimalType in self.traits.kinds
-                word = (plain.from_exact_json if is_exact else plain.from_json)(word)
-        elif self.is_prepared(word):
-            word = decode(word[len(PREPARED) :])
-            purpose = CALL if purpose.is_argument else purpose
-        return self.root.lift(word, purpose)
+        is_plain = purpose.is_argument and self.is_prepared(word)
+        return self.root.lift(self.data_in(word), CALL if is_plain else purpose)
+
+    def data_in(self, word: Any) -> Any:
+        """The plain data in a word. Raises DecodeError."""
+        if type(word) is not str:
+            return decode(word[len(PREPARED) :]) if self.is_prepared(word) else word
+        if self.kind is bytes:
+            return word.encode("utf-8", "surrogateescape")
+        if self.traits.has_parts and word[:1] in ("{", "["):
+            is_exact = kinds.DecimalType in self.traits.kinds
+            return (plain.from_exact_json if is_exact else plain.from_json)(word)
+        return word
 
     def is_prepared(self, word: Any) -> bool:
-        """Whether a word is the result of `prepared`."""
+        """Whether a word is one that gives exactly its value, without validators or defaults."""
         return type(word) is bytes and not self.traits.takes_bytes and word.startswith(PREPARED)
-
-    def prepared(self, value: Any) -> bytes:
-        """A word that gives exactly this value, without validators or defaults."""
-        return PREPARED + encode(self.plain(value))
 
     def names_zone(self, word: Any) -> bool:
         """Whether a Python caller's word may have a named time zone, which `read` refuses."""

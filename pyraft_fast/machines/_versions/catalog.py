@@ -32,6 +32,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     is_computed: bool = False  # the tables that are being converted have their values in a store
     former: list[int] = []  # checksums of the other schemas that this version has had
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
+    calls: dict[str, Labels] = {}  # what the arguments of its timers stand for, by command
 
     def but(self, **changes: Any) -> CatalogEntry:
         """A copy with some fields changed."""

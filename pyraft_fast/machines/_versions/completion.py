@@ -27,8 +27,8 @@ def _completed(form: ValueType, stored: bytes) -> Any:
     if completed == stored and not form.traits.dropped:
         return stored
     value, unknown = form.fetch(stored), UnknownFields()
-    unknown.note((), form, decode(stored), value)
-    return unknown.restored((), form, encode(form.root.lower(value, ENCODE)), value)
+    unknown.note(None, form, decode(stored), value)
+    return unknown.restored(None, form, encode(form.root.lower(value, ENCODE)), value)
 
 
 def fills(release: Release, field: str) -> Iterator[tuple[int, str, list[Any]]]:

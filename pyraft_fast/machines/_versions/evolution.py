@@ -22,12 +22,12 @@ PYTHON_NAMES: Final = {
 class Evolution:
     """Compares stored types with those of a class.
 
-    `earlier` has the fields that were removed before, by path. `stated` are the names that the
-    class gives with `Stored`, and `dropped` the paths in its `drops`.
+    `earlier` has the fields that were removed before, by path. `stated` has the class's own
+    names by those that it gives with `Stored`, and `dropped` the paths in its `drops`.
     """
 
     def __init__(
-        self, earlier: Mapping[str, Type], stated: Collection[str], dropped: Collection[str]
+        self, earlier: Mapping[str, Type], stated: Mapping[str, str], dropped: Collection[str]
     ) -> None:
         self._earlier, self._stated, self._dropped = earlier, stated, dropped
         self.losses: list[str] = []  # why the class cannot use the data, each with its advice
@@ -67,12 +67,18 @@ class Evolution:
             elif old[name].keys() != new[name].keys():
                 self.losses += differences(where, {name: old[name]}, new)
             else:
+                known = len(self.removed)
                 for part, inner in old[name].items():
                     self._compare(where + part, inner, new[name][part])
+                for path in [*self.removed][known:] if name == "set" else ():
+                    self.losses.append(f"{path} is no longer declared, but tells elements apart")
 
     def _compare_record(self, where: str, old: Type, new: Type) -> None:
         stored, declared = _by_name(old), _by_name(new)
         came = {part: inner for part, inner in declared.items() if part not in stored}
+        if moved := {*map(_name, came)} & {_name(part) for part in stored if part not in declared}:
+            self.losses.append(f"{where}.{min(moved)} is stored at another position; move it back")
+            return
         for part, inner in stored.items():
             position = part.partition(".")[0]  # such as "[2]" in a NamedTuple
             others = {other: came[other] for other in came if other.startswith(position)}
@@ -95,10 +101,15 @@ class Evolution:
     def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type]) -> str:
         """Note that a field has vanished. If one that `came` may be the same, return that."""
         for other, new in () if where + part in self._dropped else came.items():
-            names = [name.rpartition(".")[2] for name in (part, other)]
-            is_known = names[1] in self._stated or where + other in self._earlier
-            if not is_known and self._fits(old, new):
-                lines = [_line(other, new, f'name="{name}"') for name in names]
+            names = [_name(part), _name(other)]
+            own = self._stated.get(names[1], "")
+            if own == names[1] or where + other in self._earlier:
+                continue
+            if self._fits(old, new) or (TABLE in old and _keys(old) == _keys(new)):
+                lines = [
+                    _line(own or other, new, f'name="{name}"')
+                    for name in (names[0], own or names[1])
+                ]
                 self.losses.append(
                     f"{where}{part} is stored, but no longer declared. If it was renamed, declare "
                     f"`{lines[0]}`; if that is another field, `{lines[1]}`"
@@ -110,7 +121,7 @@ class Evolution:
     def bring_back(self, path: str, new: Type) -> None:
         """Check a new field against the data that a removed one has left under its name."""
         if path in self._earlier and not self._fits(self._earlier[path], new):
-            name = path.rpartition(".")[2]
+            name = _name(path)
             line = _line(name, new, f'name="{name}2"')
             self.losses.append(
                 f"{path} still holds the {' | '.join(self._earlier[path])} of a removed field; "
@@ -118,9 +129,17 @@ class Evolution:
             )
 
     def _fits(self, old: Type, new: Type) -> bool:
-        trial = Evolution({}, (), ())
+        trial = Evolution({}, {}, ())
         trial.compare_field("", old, new)
         return not (trial.losses or trial.removed)
+
+
+def _name(path: str) -> str:
+    return path.rpartition(".")[2]
+
+
+def _keys(field: Type) -> Type | None:
+    return field[TABLE][KEYS] if TABLE in field else None
 
 
 def _values(field: Type) -> Type:
@@ -138,7 +157,7 @@ def _by_name(parts: Type) -> dict[str, Type]:
 def _line(part: str, described: Type, argument: str) -> str:
     """The declaration of a field with a `Stored`. Dots stand for a type that has parts."""
     title = " | ".join(described) if described.keys() <= PYTHON_NAMES else "..."
-    return f"{part.rpartition('.')[2]}: Annotated[{title}, Stored({argument})]"
+    return f"{_name(part)}: Annotated[{title}, Stored({argument})]"
 
 
 def _class_advice(old: str, new: str) -> str:

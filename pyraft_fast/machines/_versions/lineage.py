@@ -18,6 +18,7 @@ from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import VERSION, Method, shape_of
+from pyraft_fast.machines._classes.timers import commands_in
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._versions import catalog
@@ -30,6 +31,7 @@ from pyraft_fast.machines._versions.schema import (
     Type,
     describe,
     differences,
+    labels,
     labels_of,
     losses,
     record_fields,
@@ -105,14 +107,30 @@ class Release:
         """The stored values of enum members and the stored names of attributes, by field."""
         return labels_of(self.shape)
 
+    @cached_property
+    def calls(self) -> dict[str, Labels]:
+        """If it has timers: the positions of each write's parameters, and their labels."""
+        found: dict[str, Labels] = {}
+        for name, method in self.shape.methods.items() if self.shape.timers else ():
+            if method.is_write:
+                places = {one.name: f"argument {at}" for at, one in enumerate(method.parameters, 1)}
+                found[name] = {"": places}
+                for at, form in enumerate(method.forms, 1):
+                    found[name] |= labels(form.codec, f", in argument {at},")
+        return found
+
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
         """Why this class cannot use a field that was stored as an entry describes it."""
-        if may_grow and self.machine._work.store.level >= LEVEL_MIN:
-            found = self.evolution(field, stored).losses
+        level = self.machine._work.store.level
+        if may_grow and level >= LEVEL_MIN:
+            evolution = self.evolution(field, stored)
+            found = evolution.losses or [
+                f"{path} is stored, but no longer declared, which needs RAFT.UPGRADE first"
+                for path in (evolution.removed if level < rules.REMOVED_FIELDS else ())
+            ]
         else:
             found = losses(field, stored.schema[field], self.schema.get(field), may_grow)
-        labels = stored.labels.get(field, {}), self.labels.get(field, {})
-        return found or relabelings(field, *labels)
+        return found or relabelings(field, stored.labels.get(field, {}), self.labels.get(field, {}))
 
     def evolution(self, field: str, stored: catalog.CatalogEntry) -> Evolution:
         """How this class has changed a field that an entry describes, or has removed."""
@@ -247,7 +265,7 @@ class Lineage:
             # Earlier classes could not read what a retyped field is going to hold.
             found["former"] = [at for at in former if at < 0] if self._retyped(release) else former
         if self.transaction.store.level >= rules.REMOVED_FIELDS:
-            found["removed"] = self._removed(release)
+            found["removed"], found["calls"] = self._removed(release), release.calls
         return found
 
     def _removed(self, release: Release) -> Schema:
@@ -282,7 +300,8 @@ class Lineage:
         if (entry.version, entry.schema) != (release.version, release.schema):
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
-        return has_defaults and entry.labels == release.labels
+        has_calls = entry.calls == release.calls or self.transaction.store.level < rules.TIMER_CALLS
+        return has_defaults and has_calls and entry.labels == release.labels
 
     def incomplete(self, release: Release) -> list[str]:
         """The fields that are due to be completed for the class in charge; see `completion`."""
@@ -360,8 +379,8 @@ class Lineage:
     def described(self) -> catalog.CatalogEntry:
         """The version, schema and labels of the state, as far as they are known."""
         release = self.releases.get(self.version)
-        labels = self.entry.labels or (release.labels if release else {})
-        return self.entry.but(version=self.version, schema=self.schema, labels=labels)
+        known = self.entry.labels or (release.labels if release else {})
+        return self.entry.but(version=self.version, schema=self.schema, labels=known)
 
     def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""
@@ -382,6 +401,10 @@ class Lineage:
             found += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():
                 found += release.evolution(name, entry).losses
+        for name, recorded in entry.calls.items():
+            changes = relabelings(f"a timer for {name}", recorded, release.calls.get(name, {}))
+            tables = [release.tables[field] for field in release.shape.timers] if changes else []
+            found += changes if any(name in commands_in(table) for table in tables) else []
         retyped = self._retyped(release)
         release.machine._fields.retyped = retyped - release.tables.keys()
         for name, table in release.tables.items():

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
-
-import msgspec
 
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
@@ -14,6 +11,7 @@ from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._classes.timers import commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted
@@ -30,9 +28,6 @@ from pyraft_fast.machines._versions.schema import (
 ITEMS_MAX: Final = 2000  # that one log entry migrates, loads or deletes
 SMALL_BYTES_MAX: Final = MIB
 CHUNK_BYTES: Final = 128 * KIB
-COMMAND_OF: Final[Any] = msgspec.msgpack.Decoder(
-    msgspec.defstruct("Call", [("command", str)])
-).decode
 
 
 def swap(databases: Databases, one: str, other: str) -> None:
@@ -143,6 +138,9 @@ class Migration:
             names |= {path: label for path, label in self.release.labels.get(name, {}).items()
                       if path.startswith(".keys()") and name in self.converting}  # fmt: skip
             found = losses(step.source, self._schema[step.source], taken)
+            wanted = record_fields(step.source, self.release.schema.get(name, {}))
+            unseen = wanted & self._stored.removed.keys() - record_fields(step.source, taken)
+            found += [f"{path} is stored, but its parameter's type lacks it" for path in unseen]
             old = self._stored.labels.get(step.source, {})
             for loss in found or relabelings(step.source, old, names):
                 raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
@@ -260,11 +258,7 @@ class Migration:
         kept = {name for name, method in shape.methods.items() if method.since <= self.source}
         for field in sorted(shape.timers.keys() - {*self._steps, *self._drops}):
             table = self.release.tables[field]
-            waiting = Counter(
-                COMMAND_OF(stored).command
-                for key, stored in table.data.pairs()
-                if not _is_replaced(table, key)
-            )
+            waiting = commands_in(table, {*table.set_names, *table.changes})
             for command in sorted(waiting.keys() - kept):
                 advice = f"mark it since={self.source} if its arguments mean the same"
                 raise CommandError(

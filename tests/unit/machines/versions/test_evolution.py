@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
+from copy import deepcopy
 from dataclasses import dataclass, make_dataclass, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import pytest
 from msgspec.msgpack import decode
@@ -338,3 +340,94 @@ def test_a_caller_catches_its_own_copy_of_an_earlier_error() -> None:
     second = machine({"n": int}, {"fail": read(since=1)(fail)}, version=2, earlier=[first])
     with Cluster(second, nodes=1) as cluster, pytest.raises(new_error):
         cluster.node.sync[second].fail()
+
+
+def two_releases(fields: Any) -> tuple[Any, Any, Bench]:
+    """A record without `owner`, one with it, and a bench with the second."""
+    old, new = (make_dataclass("R", [*fields, *more]) for more in ([], [("owner", str, "")]))
+    return old, new, Bench(machine({"t": dict[str, new]})).migrate()
+
+
+def owners(new: Any, before: Bench) -> dict[str, str]:
+    run = Bench(machine({"t": dict[str, new]}), before=before)
+    return run(lambda m: {key: item.owner for key, item in m.t.items()})
+
+
+def test_items_that_become_like_each_other_keep_their_own_unknown_fields() -> None:
+    old, new, first = two_releases([("cents", int)])
+    first(lambda m: m.t.update(a=new(10, "ann"), b=new(5, "bob")))
+    second = Bench(machine({"t": dict[str, old]}), before=first)
+    second(lambda m: m.t.update(a=old(m.t["a"].cents - 5), b=old(m.t["b"].cents + 5)))
+    assert owners(new, second) == {"a": "ann", "b": "bob"}
+
+
+def test_only_a_copy_gets_the_unknown_fields_of_another_item() -> None:
+    old, new, first = two_releases([("plan", str)])
+    first(lambda m: m.t.update(a=new("free", "ann")))
+    second = Bench(machine({"t": dict[str, old]}), before=first)
+    second(lambda m: m.t.update(copy=deepcopy(m.t["a"]), fresh=old("free")))
+    assert owners(new, second) == {"a": "ann", "copy": "ann", "fresh": ""}
+
+
+@pytest.mark.parametrize("kind", [Note, Ticket])
+def test_a_newer_callers_field_is_stored_by_older_code(kind: Any) -> None:
+    def put(self: Any, value: Any) -> None:
+        self.t["a"] = value
+
+    put.__annotations__ = {"value": kind}
+    with Cluster(machine({"t": dict[str, kind]}, {"put": write(put)}), nodes=1) as cluster:
+        data = {"body": "x"} if kind is Note else {"title": "x", "channel": "y", "@given": []}
+        for name, is_kept in (("m.put", False), ("m.put@1", True)):
+            cluster.command(name, json.dumps({**data, "extra": 1}))
+            stored = cluster.leader.node.store.databases.enter("m.t").data["a"]
+            assert ("extra" in decode(stored)) == is_kept
+
+
+def test_a_second_rename_must_name_the_stored_field(cluster: Cluster) -> None:
+    source = PROGRAM.replace("title", "topic")
+    wrong = source.replace("topic: str", 'topic: Annotated[str, Stored(name="subject")]')
+    assert advised(cluster, wrong)[0] == 'topic: Annotated[str, Stored(name="title")]'
+
+
+def test_a_converter_must_see_a_field_that_its_stale_class_lacks(cluster: Cluster) -> None:
+    stale = desk(PROGRAM.replace("    votes: int = 0\n", ""))
+    cluster.upgrade(stale)
+    old, new = (shape_of(kind).tables["tickets"][1].kind for kind in (stale, desk(PROGRAM)))
+
+    def convert(ticket: Any) -> Any:
+        return new(title=ticket.title)
+
+    convert.__annotations__ = {"ticket": old}
+    body = {"__annotations__": {"tickets": dict[int, new]}, "step": converts("tickets")(convert)}
+    with pytest.raises(CommandError, match=r"tickets\[\].votes is stored"):
+        cluster.upgrade(type("Desk", (stale,), body, version=2, earlier=[stale]))
+
+
+PAIR = [("x", int), ("y", int)]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        (NamedTuple("P", PAIR), NamedTuple("P", PAIR[::-1]), "move it back"),
+        (*(make_dataclass("P", PAIR[:count], frozen=True) for count in (2, 1)), "elements apart"),
+    ],
+)
+def test_a_change_that_would_mix_up_values_is_refused(old: Any, new: Any, message: str) -> None:
+    before = Bench(machine({"t": set[old]})).migrate()
+    before(lambda m: m.t.add(old(1, 2)))
+    with pytest.raises(CommandError, match=message):
+        Bench(machine({"t": set[new]}), before=before).migrate()
+
+
+def test_parameters_cannot_change_places_while_a_timer_waits() -> None:
+    move = "    timers: Timers\n    @write\n    def move(self, one: int, two: int) -> None:\n"
+    timed = PROGRAM + move + "        if one: self.timers.after(5).move(one=0, two=0)"
+    swapped = desk(timed.replace("one: int, two: int", "two: int, one: int"))
+    with Cluster(first := desk(timed), nodes=1) as cluster:
+        cluster[first].move(1, 2)
+        with pytest.raises(CommandError, match="one stored as argument 1, but declared as arg"):
+            cluster.upgrade(swapped)
+        cluster.upgrade(first)
+        cluster.pass_time(6)
+        cluster.upgrade(swapped)
