@@ -61,7 +61,7 @@ LAYERS: dict[str, set[str]] = {
     "_tools.data": SERVER
     | {"_server", "_server.sharding", "_server.zookeeper", "_tools.replay", "client", "worker"},
     "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
-    "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node"},
+    "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
     "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
     | {"client", "log", "machines", "node", "worker"},
