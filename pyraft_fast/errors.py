@@ -113,6 +113,8 @@ class Duplicate(CommandError):
     """A write would give two items the same fields in a unique index. It has changed nothing."""
 
     code = "DUPLICATE"
+    index: str = ""  # its name in the machine
+    key: Any = None  # of the item that has these fields already
 
 
 class BadPayload(CommandError):

@@ -4,7 +4,8 @@
     entry = sort keys of the fields | sort key of the item's key | its name | 0 | the name's length
 
 A sort key begins with a byte for its kind, and is never the start of another one. So all entries
-whose fields begin with `prefix` lie between `prefix` and `prefix + b"\\xff"`.
+whose fields begin with `prefix` lie between `prefix` and `prefix + b"\\xff"`. An entry in which a
+field is None has that byte in front, so these entries form a second sequence behind the others.
 """
 
 cimport cython
@@ -150,38 +151,45 @@ cpdef str name_in(bytes entry):
 
 
 cpdef follow(value, tuple path):
-    """The attribute or key at the end of a path, or None."""
+    """The attribute or key at the end of a path, or None. `...` stands for a failed property."""
     for name in path:
+        if value is ...:
+            break
         value = (<dict>value).get(name) if type(value) is dict else getattr(value, name, None)
     return value
 
 
 cpdef bytes fields_key(list columns, item, element):
-    """The sort keys of an item's fields, or None if one has no place in the order.
+    """The sort keys of an item's fields, or None if one has no place in the order, like NaN.
 
     A column is `(path, is_in_element, comparable, kinds)`. `comparable` converts values whose
     class is not among `kinds`.
     """
     cdef bytes key = b""
     cdef tuple column
+    cdef bint has_none = False
     for column in columns:
         value = follow(element if column[1] else item, column[0])
-        if type(value) not in <frozenset>column[3]:
-            value = column[2](value)
         if value is None:
-            return None
+            has_none = True
+        elif type(value) not in <frozenset>column[3]:
+            value = None if value is ... else column[2](value)
+            if value is None:
+                return None
         key += sort_key(value)
-    return key
+    return b"\xff" + key if has_none else key
 
 
 cpdef list prefixes(list columns, tuple list_path, item):
     """The sort keys of an item's fields: one, or one for each element of the list at a path."""
-    if item is None:
+    if item is ...:
         return []
     if list_path is None:
         key = fields_key(columns, item, None)
         return [] if key is None else [key]
-    elements = follow(item, list_path) or ()
+    elements = follow(item, list_path)
+    if elements is None or elements is ...:
+        return []
     return [*filter(None, {fields_key(columns, item, element) for element in elements})]
 
 
@@ -318,7 +326,7 @@ cdef class SortedEntries:
         self.size -= 1
 
     def replace(self, list columns, tuple list_path, before, after, bytes end not None, /):
-        """Follow an item from one value to another; see `prefixes`. None stands for no value."""
+        """Follow an item from one value to another; see `prefixes`. `...` stands for no value."""
         gone, added = prefixes(columns, list_path, before), prefixes(columns, list_path, after)
         if gone != added:
             for prefix in gone:

@@ -141,7 +141,7 @@ class Machines:
         for name, table in tables.items():
             table.attribute = name
         for name, index in shape.indexes.items():
-            vars(machine)[name] = index.over(tables[index.table])
+            vars(machine)[name] = index.over(tables[index.table], name)
         vars(machine).update(
             tables, _work=transaction, _fields=fields, _others=partial(self._other, title),
             _random=self._random,

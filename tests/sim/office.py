@@ -24,6 +24,12 @@ OVERDUE_SECONDS: Final = 5.0  # after which a healthy cluster has run its timers
 class Account:
     email: str
 
+    @property
+    def folded(self) -> str | None:
+        if self.email == "broken":
+            raise ValueError(self.email)
+        return self.email.lower() or None
+
 
 class Office(Machine):
     wrong: list[str]
@@ -34,7 +40,7 @@ class Office(Machine):
     jobs: list[str]
     taken: dict[str, str]  # by ticket
     accounts: dict[str, Account]
-    by_email: Index[Account] = Index("accounts", "email", unique=True)
+    by_email: Index[Account] = Index("accounts", "folded", unique=True)
     locks: Leases[str, str]
     promised_ms: int = 0
     done: dict[str, int]
@@ -48,10 +54,13 @@ class Office(Machine):
     def state(self) -> dict[str, Any]:
         fields = "planned", "rung", "taken", "done"
         overdue = [key for key, one in self.timers.items() if one.due <= self.now]
-        emails = [one.email for one in self.accounts.values()]
+        emails = [one.folded for one in self.accounts.values()]
+        counts = [self.by_email[email].count() for email in emails]
+        wrong = ["the index differs"] * (counts != [*map(emails.count, emails)])
         return {name: dict(getattr(self, name)) for name in fields} | {
-            "wrong": self.wrong, "jobs": self.jobs, "timers": [*self.timers], "overdue": overdue,
-            "emails": emails, "is_locked": "lock" in self.locks,
+            "wrong": self.wrong + wrong, "jobs": self.jobs, "timers": [*self.timers],
+            "overdue": overdue, "emails": [*filter(None, emails)],
+            "is_locked": "lock" in self.locks,
         }  # fmt: skip
 
     @write
@@ -209,7 +218,8 @@ class Claims(OfficeKind):
 
     async def _claim(self, client: Client) -> None:
         line, pick = await client.dial(), self.random.choice
-        await asyncio.gather(*(line.send("office.claim", pick("abc"), pick("wxyz")) for _ in "12"))
+        emails = [*"xXyYzZ", "", "broken"]
+        await asyncio.gather(*(line.send("office.claim", pick("abc"), pick(emails)) for _ in "12"))
         if isinstance(state := await client.ask("office.state"), list):
             self.state = _dict(state)
             self.judge()

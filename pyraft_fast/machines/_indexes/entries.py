@@ -15,6 +15,7 @@ from msgspec import inspect as kinds
 
 from pyraft_fast._native._index import comparable, fields_key, follow, prefixes, sort_key
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._indexes.properties import property_type
 from pyraft_fast.machines._values.codecs import (
     ANSWER,
     Choice,
@@ -28,6 +29,7 @@ from pyraft_fast.machines._values.rare_codecs import Foreign
 from pyraft_fast.machines._values.value_type import ValueType
 
 TOP: Final = b"\xff"  # after a prefix, greater than all entries that have it
+NONE: Final = sort_key(None)
 NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
 ORDERED: Final = frozenset({str, int, bool, bytes, date, timedelta, type(None)})  # as they are
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
@@ -44,10 +46,11 @@ class Column:
 
     def __init__(self, form: ValueType, field: str) -> None:
         self.path = tuple(field.split(".")) if field else ()
-        leaves = [*_leaves(form.codec, self.path, 0, None)]
+        self.has_property = False
+        leaves = [*self._leaves(form.codec, 0, None)]
         found = {(kind, split) for codec, split in leaves for kind in _kinds(codec)}
         if not found:
-            raise TypeError(f"{form.title} has no field {field!r}")
+            raise TypeError(f"{form.title} has no field {field!r}, and no such property")
         (kind, self.split), *others = found  # the collection comes after `split` names
         if others or kind is kinds.AnyType:
             raise TypeError(
@@ -61,6 +64,22 @@ class Column:
         # Gives a value in a type that has a sort key, or None if it has no place in the order.
         self.comparable = comparable if self._foreign is None else self._comparable
 
+    def _leaves(
+        self, codec: Codec, at: int, split: int | None
+    ) -> Iterator[tuple[Codec, int | None]]:
+        """The types that the path may lead to, and after how many names it enters a collection."""
+        for member in getattr(codec, "members", [codec]):
+            if isinstance(member, ItemsCodec) and split is None:
+                yield from self._leaves(member.item, at, at)
+            elif at == len(self.path):
+                yield member, split
+            elif isinstance(member, RecordCodec):
+                inner = {field.name: of for field, of in member.fields}.get(self.path[at])
+                if inner is None and (computed := property_type(member.cls, self.path[at])):
+                    inner, self.has_property = computed.codec, True
+                if inner is not None:
+                    yield from self._leaves(inner, at + 1, split)
+
     def _comparable(self, value: Any) -> Any:
         if self._foreign is None or value is None:
             return None
@@ -72,21 +91,6 @@ class Column:
 
 def _is_integer(codec: Foreign) -> bool:
     return isinstance(codec.cls, type) and issubclass(codec.cls, int)
-
-
-def _leaves(
-    codec: Codec, path: tuple[str, ...], at: int, split: int | None
-) -> Iterator[tuple[Codec, int | None]]:
-    """The types that a path may lead to, and after how many names it enters a collection."""
-    for member in getattr(codec, "members", [codec]):
-        if isinstance(member, ItemsCodec) and split is None:
-            yield from _leaves(member.item, path, at, at)
-        elif at == len(path):
-            yield member, split
-        elif isinstance(member, RecordCodec):
-            for field, inner in member.fields:
-                if field.name == path[at]:
-                    yield from _leaves(inner, path, at + 1, split)
 
 
 def _kinds(codec: Codec) -> Iterator[type]:
@@ -148,27 +152,33 @@ class Layout:
             for column in self.columns
         ]
         self.prefixes = partial(prefixes, self.steps, self.list_path)
+        self.title = " and ".join(fields) or "value"
 
     def fields_in(self, entry: bytes, value: Any) -> list[Any]:
         """The comparable fields of the entry that an item has."""
         for element in [None] if self.list_path is None else follow(value, self.list_path):
-            if entry.startswith(fields_key(self.steps, value, element) or TOP):
+            key = fields_key(self.steps, value, element)
+            if key is not None and entry.startswith(key.removeprefix(TOP)):
                 break
         return [
             convert(follow(element if is_in_element else value, path))
             for path, is_in_element, convert, _ in self.steps
         ]
 
-    def bound(self, given: Any) -> bytes | None:
-        """The sort keys of a caller's bound, up to its first None. None if it has other types."""
-        prefix, parts = b"", given if isinstance(given, tuple) else (given,)
-        for part, (_, _, convert, kept), kind in zip(parts, self.steps, self._kinds):  # noqa: B905
-            if part is None:
+    def bound(self, equal: tuple[Any, ...], given: Any) -> bytes | None:
+        """The sort keys of a subscript, and of a bound for the next fields up to its first None.
+
+        Returns None if they have other types than the fields.
+        """
+        prefix, parts = b"", equal + (given if isinstance(given, tuple) else (given,))
+        for at, part in enumerate(parts[: len(self.steps)]):
+            if part is None and at >= len(equal):
                 break
             if part != part:
                 raise CommandError("NaN cannot be a bound of an index")
+            _, _, convert, kept = self.steps[at]
             key = sort_key(part if type(part) in kept else convert(part))
-            if key[0] != kind:
+            if key[0] != self._kinds[at] and part is not None:
                 return None
             prefix += key
         return prefix
@@ -176,7 +186,7 @@ class Layout:
     def place(self, fields: list[Any]) -> bytes:
         """The sort keys of a cursor's fields. Raises ValueError or TypeError."""
         keys = [*map(sort_key, fields)]
-        if bytes(key[0] for key in keys) != self._kinds:
+        if any(key != NONE and key[0] != kind for key, kind in zip(keys, self._kinds, strict=True)):
             raise ValueError(fields)
         return b"".join(keys)
 

@@ -17,6 +17,8 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
 
 V = TypeVar("V")
+Where = Callable[[V], object] | None
+SCAN_ITEMS_MAX: Final = 1000  # that one page passes to `where`, unless its limit is higher
 SHARDS: Final = 61  # has no effect, but earlier releases offered it
 
 
@@ -33,8 +35,11 @@ class Index(Generic[V]):
 
         by_price: Index[Seat] = Index("seats", "price")
 
-    Without fields it orders the values themselves. Items in which a field is None or NaN are left
-    out. If a field is a list or a set, an item appears once for each of its elements.
+    Without fields it orders the values themselves. A field may be a property. If it is a list or a
+    set, an item appears once for each of its elements.
+
+    A subscript selects the items whose first fields equal it, and is an index over the other
+    fields: `by_state["acme", State.OPEN].count()`. Only a subscript finds items with a None.
 
     Bounds are inclusive, and None means no bound. With several fields, a bound is a value of the
     first field or a tuple for the first few. Equal items are in the order of their keys.
@@ -43,6 +48,8 @@ class Index(Generic[V]):
     """
 
     _order: Order
+    _equal: tuple[Any, ...] = ()  # the subscript
+    __iter__ = None  # or Python would loop over the subscripts 0, 1, 2 and so on
 
     def __init__(self, table: str, *fields: str, unique: bool = False) -> None:
         self.table = table
@@ -52,53 +59,69 @@ class Index(Generic[V]):
     def __repr__(self) -> str:
         return f"Index{(self.table, *self.fields)!r}" + ", unique" * self.unique
 
+    def __getitem__(self, fields: Any) -> Index[V]:
+        """The items whose first fields are equal to these, which may be None."""
+        selected: Index[V] = Index(self.table, *self.fields, unique=self.unique)
+        selected._order = self._order
+        selected._equal = self._equal + (fields if isinstance(fields, tuple) else (fields,))
+        if len(selected._equal) > (len(self.fields) or 1):
+            raise TypeError(f"{self._order.entries.name} has fewer fields than this subscript")
+        return selected
+
+    def __bool__(self) -> bool:
+        """Whether a subscript has selected any item."""
+        return not self._equal or bool(self.keys(limit=1))
+
     def values(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[V]:
         """The values from `low` to `high`. A write may change them in place."""
-        query = Query(self._order, low, high)
+        query = Query(self, low, high)
         return [*map(query.fetch, query.names(reverse, limit))]
 
     def keys(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[Any]:
         """The keys that these items have in their table."""
-        query = Query(self._order, low, high)
+        query = Query(self, low, high)
         return [*map(query.table.key_of, query.names(reverse, limit))]
 
     def items(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[tuple[Any, V]]:
         """Their keys and values."""
-        query = Query(self._order, low, high)
+        query = Query(self, low, high)
         return [*map(query.item, query.names(reverse, limit))]
 
     def count(self, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
-        return Query(self._order, low, high).count()
+        return Query(self, low, high).count()
 
-    def get(self, value: Any) -> V | None:
-        """The first item that has this value, or None."""
-        return None if value is None else next(iter(self.values(value, value, limit=1)), None)
+    def get(self, value: Any = ...) -> V | None:
+        """The first item that has this value, or None. A subscript's `get` needs no value."""
+        bound = None if value is ... else value
+        return None if value is None else next(iter(self.values(bound, bound, limit=1)), None)
 
     def page(
         self, low: Any = None, high: Any = None, *, after: str | None = None, limit: int = 100,
-        reverse: bool = False,
+        reverse: bool = False, where: Where[V] = None,
     ) -> Page[V]:  # fmt: skip
         """Up to `limit` values that follow the cursor `after`, which is an earlier page's `next`.
 
         An item whose fields stay the same is on exactly one page, whatever happens to the others.
+        `where` filters the values. One call tries at most 1,000 of them, or `limit` if that is
+        more, so a page may be short or empty and still have a `next`.
         """
-        query = Query(self._order, low, high)
-        return query.page(query.fetch, after, limit, reverse)
+        query = Query(self, low, high)
+        return query.page(query.fetch, after, limit, reverse, where)
 
     def page_items(
         self, low: Any = None, high: Any = None, *, after: str | None = None, limit: int = 100,
-        reverse: bool = False,
+        reverse: bool = False, where: Where[V] = None,
     ) -> Page[tuple[Any, V]]:  # fmt: skip
         """The same with pairs of key and value."""
-        query = Query(self._order, low, high)
-        return query.page(query.item, after, limit, reverse)
+        query = Query(self, low, high)
+        return query.page(query.item, after, limit, reverse, where)
 
     def check(self, where: str, tables: Mapping[str, tuple[ValueType, ValueType]]) -> None:
         """Raise ConfigError unless the table exists and the fields can always be compared."""
@@ -111,20 +134,22 @@ class Index(Generic[V]):
         except TypeError as error:
             raise ConfigError(f"{where}: {error}") from None
 
-    def over(self, table: StoredDict) -> Index[V]:
+    def over(self, table: StoredDict, name: str = "") -> Index[V]:
         """This index for the table of one node."""
         bound: Index[V] = Index(self.table, *self.fields, unique=self.unique)
-        bound._order = Order(table, self.fields, self.unique)
+        bound._order = Order(table, self.fields, self.unique, name)
         return bound
 
 
 class Order:
     """One index over the table of one node. The indexes of a table share their `Indexer`."""
 
-    def __init__(self, table: StoredDict, fields: tuple[str, ...], unique: bool = False) -> None:
+    def __init__(
+        self, table: StoredDict, fields: tuple[str, ...], unique: bool = False, name: str = ""
+    ) -> None:
         known = [view for view in table.views if isinstance(view, Indexer) and view.table is table]
         self.indexer = known[0] if known else Indexer(table)
-        self.entries = Entries(Layout(table.form, fields), unique)
+        self.entries = Entries(name, Layout(table.form, fields), unique)
         self.indexer.add(self.entries)
 
     def duplicates(self) -> Iterator[tuple[Any, Any]]:
@@ -141,18 +166,23 @@ class Order:
 class Query:
     """The entries between two bounds. Those of the running command replace the stored ones."""
 
-    def __init__(self, index: Order, low: Any, high: Any) -> None:
-        indexer, order = self._indexer, self._order = index.indexer, index.entries
+    def __init__(self, index: Index[Any], low: Any, high: Any) -> None:
+        indexer, order = self._indexer, self._order = index._order.indexer, index._order.entries
         table = self.table = indexer.table
         table.walk()
         indexer.prepare()
         self.fetch: Callable[[str], Any] = table.fetch
-        first = order.layout.bound(low)
-        last = first if high is low else order.layout.bound(high)
-        if (first is None or last is None) and order.sorted.size:
-            fields = " and ".join(order.layout.fields) or "its values"
-            raise TypeError(f"the bound of an index over {fields} has another type")
-        self._first, self._end = first or b"", (last or b"") + TOP
+        self._has_none = bool(index._equal)
+        first = order.layout.bound(index._equal, low)
+        last = first if high is low else order.layout.bound(index._equal, high)
+        if first is None or last is None:
+            if self._has_none or order.sorted.count(b"", TOP):
+                fields = " and ".join(order.layout.fields) or "its values"
+                raise TypeError(f"the bound of an index over {fields} has another type")
+            first, last = first or b"", last or b""
+        if last.startswith(first):  # None sorts first, but "due until noon" does not mean "never"
+            first = last[: len(first) + 1]
+        self._first, self._end = first, last + TOP
         self._touched = {*table.held, *table.changes}
         self._own: list[bytes] = []
         assignments = table.transaction.assignments
@@ -167,10 +197,13 @@ class Query:
             values = {table.name_of(key): value for key, value in assigned.items()}
             self._touched.update(table.in_order())
             self.fetch = values.__getitem__
-        ends = {name: self._indexer.end_of(name) for name in values}
-        self._own = [key + ends[name] for name in values for key in layout.prefixes(values[name])]
+        for name, value in values.items():
+            end = self._indexer.end_of(name)
+            self._own += [key + end for key in layout.prefixes(self._indexer.indexed_part(value))]
 
     def _within(self, entries: list[bytes]) -> list[bytes]:
+        if self._has_none:
+            entries = [entry.removeprefix(TOP) for entry in entries]
         return [entry for entry in entries if self._first <= entry < self._end]
 
     def item(self, name: str) -> tuple[Any, Any]:
@@ -187,10 +220,10 @@ class Query:
         if limit < 0:
             raise ValueError(f"a limit cannot be negative, as {limit} is")
         if not (touched or table.may_have_due):
-            return order.sorted.between(self._first, self._end, reverse, limit)
+            return order.take(self._first, self._end, reverse, limit, self._has_none)
         stored = (
             entry
-            for entry in order.between(self._first, self._end, reverse)
+            for entry in order.between(self._first, self._end, reverse, self._has_none)
             if (name := name_in(entry)) not in touched and table.was_there(name)
         )
         own = sorted(self._within(self._own), reverse=reverse)
@@ -202,11 +235,14 @@ class Query:
             return len(self._entries(False, None))
         stale = self._within(self._indexer.entries_of(self._order, self._touched))
         stored = self._order.sorted.count(self._first, self._end)
+        if self._has_none:
+            stored += self._order.sorted.count(TOP + self._first, TOP + self._end)
         return stored - len(stale) + len(self._within(self._own))
 
     def page(
-        self, get: Callable[[str], V], after: str | None, limit: int, reverse: bool
-    ) -> Page[V]:
+        self, get: Callable[[str], V], after: str | None, limit: int, reverse: bool,
+        where: Where[Any],
+    ) -> Page[V]:  # fmt: skip
         """The entries that follow a cursor. It holds the item's name too, so it is never a tie."""
         if limit < 1:
             raise CommandError(f"a page needs a limit of at least 1, not {limit}")
@@ -215,13 +251,20 @@ class Query:
                 self._skip(read_cursor(after), reverse)
             except (TypeError, ValueError, ArithmeticError):
                 raise CommandError(f"{after!r:.100} is not a cursor of this index") from None
-        entries = self._entries(reverse, limit + 1)
-        page = Page([get(name_in(entry)) for entry in entries[:limit]], None)
-        if len(entries) > limit:
-            name = name_in(entries[limit - 1])
-            value = self.fetch(name) if name in self._touched else self._indexer.fields_of(name)
-            page.next = write_cursor(self._order.layout.fields_in(entries[limit - 1], value), name)
-        return page
+        scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)
+        entries, items = self._entries(reverse, scanned_max + 1), []
+        for scanned, entry in enumerate(entries, 1):
+            name = name_in(entry)
+            if where is None or where(self.fetch(name)):
+                items.append(get(name))
+            if (len(items) == limit or scanned == scanned_max) and scanned < len(entries):
+                return Page(items, self._cursor(entry, name))
+        return Page(items, None)
+
+    def _cursor(self, entry: bytes, name: str) -> str:
+        indexer, is_own = self._indexer, name in self._touched
+        value = indexer.indexed_part(self.fetch(name)) if is_own else indexer.fields_of(name)
+        return write_cursor(self._order.layout.fields_in(entry, value), name)
 
     def _skip(self, cursor: list[Any], reverse: bool) -> None:
         *fields, name = cursor

@@ -2,32 +2,52 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from typing import Any, Final
 
+import msgspec
+
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
-from pyraft_fast.errors import Duplicate
+from pyraft_fast.errors import CommandError, Duplicate
 from pyraft_fast.machines._indexes.entries import TOP, Layout, projection
+from pyraft_fast.machines._indexes.properties import evaluated
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import View
+from pyraft_fast.machines._values.codecs import Purpose
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.value_type import noting
+
+logger = logging.getLogger(__name__)
 
 PAGE_ENTRIES: Final = 64  # taken at a time, where some may be filtered out
 SAMPLE_STRIDE: Final = 64
 
 
 class Entries:
-    """The sorted entries of one index."""
+    """The sorted entries of one index. With `has_none`, a range includes those with a None."""
 
-    def __init__(self, layout: Layout, is_unique: bool) -> None:
+    def __init__(self, name: str, layout: Layout, is_unique: bool) -> None:
+        self.name = name
         self.layout = layout
         self.is_unique = is_unique
         self.sorted = SortedEntries()
 
-    def between(self, first: bytes, end: bytes, reverse: bool = False) -> Iterator[bytes]:
-        """The entries from `first` up to `end`."""
-        while found := self.sorted.between(first, end, reverse, PAGE_ENTRIES):
+    def take(
+        self, first: bytes, end: bytes, reverse: bool, limit: int, has_none: bool
+    ) -> list[bytes]:
+        """Up to `limit` entries from `first` up to `end`."""
+        found = self.sorted.between(first, end, reverse, limit)
+        if has_none and (more := self.sorted.between(TOP + first, TOP + end, reverse, limit)):
+            return sorted(found + [entry[1:] for entry in more], reverse=reverse)[:limit]
+        return found
+
+    def between(
+        self, first: bytes, end: bytes, reverse: bool = False, has_none: bool = False
+    ) -> Iterator[bytes]:
+        """All of them."""
+        while found := self.take(first, end, reverse, PAGE_ENTRIES, has_none):
             yield from found
             first, end = (first, found[-1]) if reverse else (found[-1] + b"\0", end)
 
@@ -39,22 +59,31 @@ class Indexer(View):
         super().__init__(table)
         self.orders: list[Entries] = []
         self.key_of = None if table.has_texts else table.names.key  # so that 9 comes before 10
-        self._reader: Any = None  # of the indexed fields
+        self._readers: list[Callable[[Any, Purpose], Any]] = []  # of indexed fields, the best first
         self._notes = noting()
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
-        # The fields of items that lack a generated default, which would differ the next time.
-        self._incomplete: dict[str, Any] = {}
+        # The fields that could differ the next time: generated defaults, and properties.
+        self._kept: dict[str, Any] = {}
+        self._incomplete: set[str] = set()  # the items that lack such a default
+        self._paths: list[tuple[str, ...]] = []  # of all indexed fields, if one is a property
+        self._failures: list[str] = []  # of the properties that were evaluated last
+        self._has_warned = False
 
     def add(self, order: Entries) -> None:
         """Add an index, before the first item."""
         self.orders.append(order)
-        paths = [column.path for order in self.orders for column in order.layout.columns]
-        self._reader = projection(self.table.form.codec, paths)
+        columns = [column for order in self.orders for column in order.layout.columns]
+        paths = [column.path for column in columns]
+        self._paths = paths if any(column.has_property for column in columns) else []
+        part = projection(self.table.form.codec, paths)
+        self._readers = [lambda stored, notes: part.lift(decode(stored), notes), self._read_all]
+        if self._paths or self.table.form.is_simple:
+            self._readers.reverse()
 
     def _clear(self) -> None:
         for order in self.orders:
             order.sorted = SortedEntries()
-        self._indexed, self._incomplete = {}, {}
+        self._indexed, self._kept, self._incomplete = {}, {}, set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
         """A sample sort: the pages of a sample are the buckets, and each is sorted by itself."""
@@ -75,21 +104,26 @@ class Indexer(View):
         except (TypeError, ValueError):  # such keys have no order but that of their text
             return entry_end(b"", name)
 
+    def indexed_part(self, value: Any) -> Any:
+        """A value with its indexed properties evaluated."""
+        self._failures.clear()
+        return evaluated(value, self._paths, self._failures) if self._paths else value
+
     def _fields(self, name: str, stored: Any) -> Any:
-        """The indexed part of a stored value, or None if that cannot be read."""
-        if self._incomplete and name in self._incomplete and self._indexed[name] is stored:
-            return self._incomplete[name]
-        form, notes = self.table.form, self._notes
+        """The indexed part of a stored value, or `...` if that cannot be read."""
+        if self._kept and name in self._kept and self._indexed[name] is stored:
+            return self._kept[name]
+        notes = self._notes
         notes.lacks_generated = False
-        try:
-            return (
-                form.fetch(stored) if form.is_simple else self._reader.lift(decode(stored), notes)
-            )
-        except Exception:  # such as a default that depends on another field
+        for read in self._readers:
             try:
-                return form.fetch(stored, notes)
-            except Exception:  # commands that fetch this item report the error
-                return None
+                return read(stored, notes)
+            except Exception:  # such as a default that depends on a field that was not read
+                continue
+        return ...  # commands that fetch this item report the error
+
+    def _read_all(self, stored: Any, notes: Purpose) -> Any:
+        return self.indexed_part(self.table.form.fetch(stored, notes))
 
     def fields_of(self, name: str) -> Any:
         """The indexed part of an item that the indexes have."""
@@ -110,15 +144,24 @@ class Indexer(View):
             old, new = indexed.get(name), raw(name)
             if old is new:
                 continue
-            before = after = None
+            before = after = ...
             if old is not None:
                 before = self._fields(name, old)
-                self._incomplete.pop(name, None)
+                self._kept.pop(name, None)
+                self._incomplete.discard(name)
                 del indexed[name]
             if new is not None:
                 after, indexed[name] = self._fields(name, new), new
                 if notes.lacks_generated:
-                    self._incomplete[name] = after
+                    self._incomplete.add(name)
+                if notes.lacks_generated or self._paths:
+                    self._kept[name] = after
+                if self._failures and not self._has_warned:
+                    self._has_warned = True
+                    logger.warning(
+                        "an index leaves out %s[%.100r], and any other item like it: %s",
+                        self.table.title, name, self._failures[0],
+                    )  # fmt: skip
             end = self.end_of(name)
             for order in self.orders:
                 order.sorted.replace(order.layout.steps, order.layout.list_path, before, after, end)
@@ -132,9 +175,21 @@ class Indexer(View):
             table.refuse_incomplete(f"an item of {table.title}")
 
     def check(self) -> None:
+        for name, stored in self.table.changes.items() if self._paths else ():
+            # Items that failed before the index existed can still be edited.
+            if (failure := self._failure(stored)) and not self._failure(self.table.found(name)):
+                command, title = self.table.transaction.command, self.table.title
+                raise CommandError(f"{command} cannot index {title}[{name!r}]: {failure}")
         for order in self.orders:
             if order.is_unique:
                 self._check_unique(order)
+
+    def _failure(self, stored: Any) -> str:
+        """Why an indexed property fails for a stored value, or ""."""
+        self._failures.clear()
+        with suppress(msgspec.ValidationError):
+            self.indexed_part(None if stored is None else self.table.form.fetch(stored))
+        return next(iter(self._failures), "")
 
     def _check_unique(self, order: Entries) -> None:
         table, changes = self.table, self.table.changes
@@ -143,12 +198,21 @@ class Indexer(View):
             if stored is not None:
                 self.prepare()
                 for prefix in order.layout.prefixes(self._fields(name, stored)):
-                    owners.setdefault(prefix, []).append(name)
+                    if not prefix.startswith(TOP):  # any number of items may have None
+                        owners.setdefault(prefix, []).append(name)
         for prefix, names in owners.items():
-            # Items that were equal before the index existed can still be edited.
-            if all(table.was_there(n) and prefix + self.end_of(n) in order.sorted for n in names):
+            stayed = filter(table.was_there, names)
+            kept = [name for name in stayed if prefix + self.end_of(name) in order.sorted]
+            if kept == names:  # items that were equal before the index existed can still be edited
                 continue
             others = map(name_in, order.between(prefix, prefix + TOP))
-            if names[1:] or any(n not in changes and table.was_there(n) for n in others):
-                what = " and ".join(order.layout.fields) or "value"
-                raise Duplicate(f"another item of {table.title} has the same {what}")
+            unchanged = (n for n in others if n not in changes and table.was_there(n))
+            owner = next(unchanged, (kept or names)[0] if names[1:] else None)
+            if owner is not None:
+                key = table.key_of(owner)
+                error = Duplicate(
+                    f"another item of {table.title} has the same {order.layout.title}: the key "
+                    f"{key!r:.100}, in the index {order.name}"
+                )
+                error.index, error.key = order.name, key
+                raise error

@@ -283,3 +283,98 @@ def test_a_cursor_of_the_previous_release_keeps_its_place() -> None:
     cursor = base64.urlsafe_b64encode(b'[["timedelta", "P20455D"], ["str", "2"]]').decode()
     assert run(lambda m: m.order.page(limit=2).next) == cursor.rstrip("=")
     assert run(lambda m: m.order.page(after=cursor).items) == [datetime(2026, 1, 3)]
+
+
+class Ticket(BaseModel):
+    tenant: str
+    assignee: str | None = None
+    email: str = ""
+
+    @property
+    def folded_email(self) -> str | None:
+        if self.email == "exit":
+            raise SystemExit
+        return {"wrong type": object(), "random": uuid4().hex}.get(
+            self.email, self.email.lower() or None
+        )
+
+    @property
+    def untyped(self):
+        return 1
+
+
+def desk(**indexes: Any) -> Any:
+    return machine({"t": dict[int, Ticket]}, indexes)
+
+
+def test_a_subscript_selects_equal_fields_and_finds_none() -> None:
+    run = Bench(desk(by=Index("t", "tenant", "assignee")))
+    rows = [("acme", "bo"), ("acme", None), ("acme2", "al"), ("acme", "al"), ("b", None)]
+    run(lambda m: m.t.update(enumerate(Ticket(tenant=t, assignee=a) for t, a in rows)))
+    assert run(lambda m: m.by["acme"].keys()) == [1, 3, 0]
+    assert run(lambda m: (m.by["acme", None].count(), m.by["acme"][None].keys())) == (1, [1])
+    assert run(lambda m: m.by["acme"].keys(high="b")) == [3]
+    assert run(lambda m: m.by["acme", "bo"].get().assignee) == "bo"
+    assert run(lambda m: [bool(m.by[tenant]) for tenant in ("b", "c")]) == [True, False]
+    assert run(lambda m: m.by.keys("acme")) == [3, 0, 2]  # a bound, and no None
+    for mistake in (lambda m: m.by[1].keys(), lambda m: m.by["a", "b", "c"], lambda m: 1 in m.by):
+        with pytest.raises(TypeError):
+            run(mistake)
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_filtered_page_looks_at_a_bounded_number_of_items(reverse: bool) -> None:
+    run, seen, pages, after = Bench(desk(by=Index("t", "tenant", "assignee"))), [], [], None
+    run(lambda m: m.t.update({n: Ticket(tenant="a", email=str(n)) for n in range(2500)}))
+
+    def where(ticket: Ticket) -> bool:
+        seen.append(ticket)
+        return ticket.email in ("3", "4", "5", "2496")
+
+    while not pages or after:
+        options, before = {"after": after, "limit": 2, "reverse": reverse}, len(seen)
+        page = run(lambda m: m.by["a"].page_items(where=where, **options))  # noqa: B023
+        assert len(seen) - before <= 1000
+        pages, after = [*pages, [key for key, _ in page.items]], page.next
+    assert sum(pages, []) == sorted([3, 4, 5, 2496], reverse=reverse)  # noqa: RUF017
+    assert [] in pages[:-1]
+    assert len(seen) == 2500
+
+
+def test_a_property_keeps_addresses_unique_whatever_their_case() -> None:
+    run = Bench(desk(by_email=Index("t", "tenant", "folded_email", unique=True)))
+    run(lambda m: m.t.update({7: Ticket(tenant="a", email="Al@x"), 8: Ticket(tenant="a")}))
+    run(lambda m: m.t.update({9: Ticket(tenant="a")}))
+    with pytest.raises(Duplicate, match="the key 7, in the index by_email") as caught:
+        run(lambda m: setattr(m.t[8], "email", "al@X"))
+    assert (caught.value.index, caught.value.key) == ("by_email", 7)
+    assert run(lambda m: (m.by_email.keys(), m.by_email["a", None].keys())) == ([7], [8, 9])
+
+
+@pytest.mark.parametrize("email", ["exit", "wrong type"])
+def test_a_property_that_fails_concerns_only_its_item(email: str, caplog: Any) -> None:
+    old = Bench(desk())
+    old(
+        lambda m: m.t.update({1: Ticket(tenant="a", email=email), 2: Ticket(tenant="a", email="b")})
+    )
+    run = Bench(desk(by=Index("t", "folded_email"), all=Index("t", "tenant")), before=old)
+    assert run(lambda m: (m.by.keys(), m.by[None].keys(), m.all.keys())) == ([2], [], [1, 2])
+    assert "an index leaves out m.t['1']" in caplog.text
+    run(lambda m: setattr(m.t[1], "assignee", "al"))
+    with pytest.raises(CommandError, match=r"cannot index m.t\['2'\]: Ticket.folded_email failed"):
+        run(lambda m: setattr(m.t[2], "email", email))
+    run(lambda m: setattr(m.t[1], "email", "a"))
+    assert run(lambda m: m.by.keys()) == [1, 2]
+
+
+def test_a_property_that_varies_leaves_no_entry_behind() -> None:
+    run = Bench(desk(by=Index("t", "folded_email")))
+    run(lambda m: m.t.update({1: Ticket(tenant="a", email="random")}))
+    assert run(lambda m: m.by.count()) == 1
+    run(lambda m: m.t.pop(1))
+    assert run(lambda m: m.by.count()) == 0
+
+
+def test_an_indexed_property_needs_a_return_type() -> None:
+    with pytest.raises(ConfigError, match=r"Ticket.untyped needs a return type"):
+        shape_of(desk(by=Index("t", "untyped")))

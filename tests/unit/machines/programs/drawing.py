@@ -22,11 +22,11 @@ class Drawing:
         self._item = self._kinds.any(rng.randint(1, 3))
         self._row = self._kinds.allowed(self._draw_row)
         self._indexes = self._draw_indexes()
-        self._index = 0  # that the statement which is being drawn uses
+        self._index = self._equal = 0  # the statement's index, and the length of its subscript
         keys = [value(rng, self._key, is_key=True) for _ in range(4)]
         self._statements = statements.Statements(rng, self._item, self._row, {
             "K": lambda: rng.choice(keys), "I": lambda: str(rng.choice([1, 2, 3, 4, 5, 10])),
-            "X": lambda: f"m.by{self._index}", "B": self._bound,
+            "X": self._selection, "B": self._bound,
         })  # fmt: skip
         can_rename = not self._key.has(*kinds.RECORDS)
         self._changes = kinds.Changes(
@@ -55,10 +55,19 @@ class Drawing:
         path = "f2.f0" if third.has(*kinds.RECORDS) else "f2"
         fields = [("f0", self._row.parts[0]), ("f1", self._row.parts[1].parts[0])]
         fields.append((path, [*third.walk()][-1]))
+        fields += [("p", self._row.parts[0])] * (self._row.form not in kinds.KEYED)
         return [dict(self._rng.sample(fields, count)) for count in (1, 2, self._rng.randint(1, 3))]
 
+    def _selection(self) -> str:
+        rng, fields = self._rng, [*self._indexes[self._index].items()][: self._equal]
+        parts = [
+            "None" if name in ("f1", "p") and rng.random() < 0.5 else value(rng, kind, is_key=True)
+            for name, kind in fields
+        ]
+        return f"m.by{self._index}" + f"[{', '.join(parts)}]" * bool(parts)
+
     def _bound(self) -> str:
-        rng, fields = self._rng, [*self._indexes[self._index].values()]
+        rng, fields = self._rng, [*self._indexes[self._index].values()][self._equal :]
         parts = [value(rng, kind, is_key=True) for kind in fields[: rng.randint(0, len(fields))]]
         if len(parts) > 1 and rng.random() < 0.1:
             parts[-1] = "None"
@@ -74,6 +83,9 @@ class Drawing:
             kinds.declarations(self._changes, self._key, self._item, self._row)
             + f"Key, Value, Row = {self._key.text}, {self._item.text}, {self._row.text}\n"
             + f"{kinds.NEW}Value = Union[Value, None]\n" * self._widens()
+            + f"def p(row) -> Union[{self._row.parts[0].text}, None]:\n"
+            + "    return None if row.f1 is None else row.f0\n"
+            + "Row.p = property(p)\n"
             + f"INDEXES = dict({', '.join(indexes)})\n"
         )
 
@@ -127,6 +139,8 @@ class Drawing:
     def _line(self, templates: list[str]) -> str:
         while True:
             self._index = self._rng.randrange(len(self._indexes))
+            count = len(self._indexes[self._index])
+            self._equal = self._rng.choice([0, self._rng.randint(1, count)])
             template = self._rng.choice(templates)
             if " == " in template and self._item.has("float", "zoned"):
                 continue  # Python compares NaN and an ambiguous time by the object's identity
@@ -144,6 +158,7 @@ class Drawing:
         get = "row[name]" if row.form in kinds.KEYED else "getattr(row, name)"
         return (
             text.replace("    f4: int\n", line)
+            + "Changed.p = property(p)\n"
             + f"def field(row, name): return {get}\n"
             + f"def surviving(row): return {{name: field(row, name) for name in {names}}}\n"
             + f"def changed(row): return Changed(**surviving(row), {argument})\n"

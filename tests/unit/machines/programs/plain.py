@@ -73,37 +73,50 @@ def rank(value: Any) -> Any:
 
 
 def reach(value: Any, path: list[str]) -> set[Any]:
-    """The distinct values of an indexed field, without None and NaN."""
-    if value is None or (type(value) is float and isnan(value)):
+    """The distinct sort keys of an indexed field. None comes first, and NaN has none."""
+    if type(value) is float and isnan(value):
         return set()
     if type(value) in (list, tuple, set):
         return {found for one in value for found in reach(one, path)}
-    if not path:
-        return {rank(value)}
+    if value is None or not path:
+        return {() if value is None else (rank(value),)}
     return reach(value[path[0]] if isinstance(value, dict) else getattr(value, path[0]), path[1:])
+
+
+def ranks(fields: Any) -> tuple[Any, ...]:
+    """The sort keys of a subscript or a bound."""
+    parts = fields if type(fields) is tuple else [fields]
+    return tuple(() if part is None else (rank(part),) for part in parts)
 
 
 class PlainIndex:
     """The queries of an index. Items with equal fields are in the order of their keys."""
 
-    def __init__(self, table: dict[Any, Any], index: Index[Any]) -> None:
-        self._table, self._paths = table, [field.split(".") for field in index.fields]
+    def __init__(self, table: dict[Any, Any], index: Index[Any], equal: Any = ()) -> None:
+        self._table, self._index, self._equal = table, index, equal
+
+    def __getitem__(self, fields: Any) -> PlainIndex:
+        return PlainIndex(self._table, self._index, ranks(fields))
 
     def entries(self) -> list[tuple[Any, Any]]:
+        count = len(self._equal)
         return sorted(
-            (fields, key)
+            (fields[count:], key)
             for key, row in self._table.items()
-            for fields in product(*(reach(row, path) for path in self._paths))
+            for fields in product(*(reach(row, path.split(".")) for path in self._index.fields))
+            if (fields[:count] == self._equal if count else all(fields))
         )
 
     def keys(
         self, low: Any = None, high: Any = None, limit: int | None = None, reverse: bool = False
     ) -> list[Any]:
-        low, high = (
-            tuple(rank(part) for part in (one if type(one) is tuple else [one]) if part is not None)
-            for one in (low, high)
-        )
-        keys = [key for at, key in self.entries() if low <= at and at[: len(high)] <= high]
+        low, high = (tuple(filter(None, ranks(bound))) for bound in (low, high))
+        is_one_sided = len(high) > len(low) and high[: len(low)] == low
+        keys = [
+            key
+            for at, key in self.entries()
+            if low <= at and at[: len(high)] <= high and (not is_one_sided or at[len(low)])
+        ]
         return (keys[::-1] if reverse else keys)[:limit]
 
     def values(self, *bounds: Any, **options: Any) -> list[Any]:
@@ -115,12 +128,13 @@ class PlainIndex:
     def count(self, *bounds: Any) -> int:
         return len(self.keys(*bounds))
 
-    def get(self, value: Any) -> Any:
-        return None if value is None else next(iter(self.values(value, value)), None)
+    def get(self, *value: Any) -> Any:
+        return None if value == (None,) else next(iter(self.values(*value, *value)), None)
 
-    def page_items(self, *bounds: Any, limit: int, reverse: bool) -> Page[Any]:
+    def page_items(self, *bounds: Any, limit: int, reverse: bool, where: Any = None) -> Page[Any]:
         """Everything on one page."""
-        return Page(self.items(*bounds, reverse=reverse), None)
+        items = self.items(*bounds, reverse=reverse)
+        return Page([item for item in items if where is None or where(item[1])], None)
 
 
 class PlainTimers(dict[str, tuple[float, Any, Any]]):

@@ -33,7 +33,8 @@ import attrs, pydantic.dataclasses, typing_extensions
 from msgspec import Meta, Struct
 from pydantic import BaseModel
 from pyraft_fast import Index, Machine, Stored, Table, Timers, converts, read, write
-from tests.unit.machines.programs.scope import Colour, Rank, Undo, first, only, outcomes, pages
+from tests.unit.machines.programs.scope import Colour, Rank, Undo
+from tests.unit.machines.programs.scope import f1_of, first, only, outcomes, pages
 UTC = timezone.utc
 """
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
@@ -54,6 +55,11 @@ def only(value: Any, kind: type) -> Any:
     if type(value) is not kind:
         raise LookupError
     return value
+
+
+def f1_of(row: Any) -> Any:
+    """The field of a row that may be None."""
+    return row["f1"] if isinstance(row, dict) else row.f1
 
 
 def pages(index: Any, *bounds: Any, **options: Any) -> list[Any]:

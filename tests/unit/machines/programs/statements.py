@@ -99,6 +99,8 @@ out = X.keys(B, B, reverse=Y), X.count(B, B)
 out = X.items(B, limit=1 + N, reverse=Y)
 out = X.get(B)
 out = pages(X, B, None, limit=1 + N, reverse=Y)
+out = pages(X, limit=1 + N, reverse=Y, where=lambda row: (f1_of(row) is None) == Y)
+out = X.keys(None, B), X.get()
 """.strip().splitlines()
 TIMERS: Final = [
     *(f"m.timers.after({3 + key} + 10 * N, key='{key}').put(K, V)" for key in range(3)),

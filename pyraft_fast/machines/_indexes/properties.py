@@ -1,0 +1,57 @@
+"""Properties of records as fields of an index.
+
+They are the only code of a program that an index runs, and every node runs them. So each result is
+checked against the property's type, and an exception concerns only that one item.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from functools import lru_cache
+from typing import Any, get_type_hints
+
+from pyraft_fast._native._index import follow
+from pyraft_fast.errors import ConfigError, text_of
+from pyraft_fast.machines._values.value_type import ValueType
+
+
+@lru_cache(maxsize=1024)
+def property_type(cls: Any, name: str) -> ValueType | None:
+    """The type of a class's property, or None if it has no such property. Raises TypeError."""
+    found = getattr(cls, name, None)
+    if not isinstance(found, property):
+        return None
+    where = f"the property {cls.__name__}.{name}"
+    try:
+        return ValueType(get_type_hints(found.fget)["return"], where)
+    except (KeyError, NameError):
+        raise TypeError(f"{where} needs a return type that is available at run time") from None
+    except ConfigError as error:
+        raise TypeError(str(error)) from None
+
+
+def evaluated(value: Any, paths: list[tuple[str, ...]], failures: list[str]) -> Any:
+    """The parts of a value at these paths, in dicts. A property that fails gives `...`."""
+    if value is None or value is ... or not all(paths):
+        return value
+    if type(value) in (list, tuple, set, frozenset, deque):
+        return [evaluated(element, paths, failures) for element in value]
+    return {
+        name: evaluated(
+            _field(value, name, failures), [path[1:] for path in paths if path[0] == name], failures
+        )
+        for name in {path[0] for path in paths}
+    }
+
+
+def _field(record: Any, name: str, failures: list[str]) -> Any:
+    cls: Any = type(record)
+    form = property_type(cls, name)
+    if form is None:
+        return follow(record, (name,))
+    try:
+        result = getattr(cls, name).fget(record)
+        return None if result is None else form.fetch(form.keep(result))
+    except (Exception, SystemExit) as error:
+        failures.append(f"{cls.__name__}.{name} failed: {type(error).__name__}: {text_of(error)}")
+        return ...
