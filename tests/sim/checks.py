@@ -379,6 +379,7 @@ class Checks:
     def _note_ledger(self, level: int, record: Any, commands: list[Any]) -> None:
         """Keep what `ledgers` must know of an entry, even if no client got its answers."""
         is_doomed = level < MACHINE_CATALOG or is_surprised(bytes(record))
+        is_doomed |= b"ledger is new, and waits" in bytes(record)
         for _, words in commands:
             if words[0] == "ledger.renew":
                 self.renewed_ms[words[2]] = _entry.header(record).time_ms

@@ -114,7 +114,7 @@ class NotedLedger(Ledger, name="ledger"):
 
     @write
     def fail(self, name: str) -> None:
-        raise Overdrawn(self._book(name, NotedBooking)[0])
+        raise Overdrawn(self._book(name, NotedBooking, "")[0])
 
 
 RELEASES: Final = (Ledger, NotedLedger)

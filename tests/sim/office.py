@@ -66,7 +66,8 @@ class Office(Machine):
     @write
     def plan(self, key: str, name: str, seconds: float) -> None:
         self.planned[key] = name
-        self.timers.after(seconds, key=key).ring(key, name, self.now.timestamp() + seconds)
+        due_ms = self._work.store.now_ms + seconds * 1000
+        self.timers.after(seconds, key=key).ring(key, name, due_ms)
 
     @write
     def unplan(self, key: str) -> None:
@@ -74,8 +75,9 @@ class Office(Machine):
             self.wrong.append(f"timer {key} is lost, or has outlived its call")
 
     @write
-    def ring(self, key: str, name: str, due: float) -> None:
-        if self.planned.pop(key, None) != name or self.now.timestamp() < due - 0.002:
+    def ring(self, key: str, name: str, due_ms: float) -> None:
+        """A delay is kept by the log's clock, whatever corrections `self.now` gets."""
+        if self.planned.pop(key, None) != name or self._work.store.now_ms < due_ms - 2:
             self.wrong.append(f"timer {name} is replaced, cancelled or early")
         self.rung[name] = self.rung.get(name, 0) + 1
 

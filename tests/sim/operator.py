@@ -79,7 +79,9 @@ class Operator:
         if raft.log.stable > leader.raft.log.commit:
             return False  # its acknowledgement may be about to reach the leader
         others = [other for other in self.machines() if other is not machine]
-        return all(self._has_seen(other, machine) and not other.disk.traps for other in others)
+        if any(other.disk.traps or other.is_told_to_stop for other in others):
+            return False  # it will forget what it has seen
+        return all(self._has_seen(other, machine) for other in others)
 
     def _has_seen(self, other: Machine, machine: Machine) -> bool:
         """Return whether `other` has accepted a link from the current process of `machine`."""

@@ -56,6 +56,7 @@ class MigrationDriver:
         self._job: Job | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
+        self._serial = 0  # of the catalog entry that the job's next step rests on
         self.is_switching = False
         self.progress = ""  # of a job that the catalog does not show
 
@@ -94,7 +95,7 @@ class MigrationDriver:
     def _run(self) -> Job:
         lineage, loop = self._lineage, self._cluster.loop
         while (job := self._due()) is not None:
-            began = loop.time()
+            began, self._serial = loop.time(), lineage.entry.serial
             try:
                 yield from job
             except (CommandError, StorageError, OSError) as error:
@@ -163,13 +164,20 @@ class MigrationDriver:
         return self._submit(MIGRATE, "note", entry.encode())
 
     def _submit(self, name: str, step: str, *arguments: Any) -> Job:
-        """Propose a step and wait until it is applied."""
-        serial, loop = self._lineage.entry.serial, self._cluster.loop
-        self._cluster.propose(step_words(self._lineage, name, step, *arguments))
+        """Propose a step and wait until it is applied. TryAgain if any other step comes between.
+
+        An earlier job's switch may still be on its way. A second one would swap the tables back.
+        """
+        lineage, loop, own = self._lineage, self._cluster.loop, [step, *arguments]
+        if lineage.entry.serial != self._serial:
+            raise TryAgain
+        self._cluster.propose(step_words(lineage, name, *own))
         lost_at = loop.time() + LOST_SECONDS
-        while self._lineage.entry.serial == serial and loop.time() < lost_at:
+        while lineage.entry.serial == self._serial and loop.time() < lost_at:
             yield POLL_SECONDS
-        if self._lineage.entry.serial != serial + 1:
+        self._serial += 1
+        # As text, since NaN equals nothing. The stage adds arguments to a switch.
+        if lineage.entry.serial != self._serial or repr(lineage.last_step[: len(own)]) != repr(own):
             raise TryAgain
 
     def _convert_ahead(self, migration: Migration) -> Job:
@@ -253,8 +261,6 @@ class MigrationDriver:
             "migration with @converts would keep it writable"
         )
         yield from self._note(is_frozen=True, problem="")
-        if not self._lineage.entry.is_frozen:  # a step of an earlier job came first
-            raise TryAgain
         for field in migration.prefilled:
             yield from self._fill(migration.release, field)
         with closing(self._fork(migration.export)) as child:

@@ -198,6 +198,7 @@ class Lineage:
         self._fields = transaction.databases.enter(self.name).data
         self.awaited: Callable[[], str] = str  # a machine whose migration may fill this new one
         self.migration: Any = None  # that this node has prepared as the leader
+        self.last_step: list[Any] = []  # that took effect, with its arguments
         self._stored: bytes | None = None
         self._entry = catalog.CatalogEntry()
         self.follow_catalog()

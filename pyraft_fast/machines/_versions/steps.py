@@ -59,6 +59,7 @@ class MigrationSteps:
             MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
         )
         if lineage is not None:
+            lineage.last_step = [step, *arguments]
             lineage.follow_catalog()
         if self._commands is not None:
             if lineage is not None:
