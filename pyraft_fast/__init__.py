@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from pyraft_fast import raft, resp
     from pyraft_fast._commands.acl.login import Login
     from pyraft_fast._server.tasks.services import Service
+    from pyraft_fast._snapshots import open_snapshot
     from pyraft_fast.errors import RaftException
     from pyraft_fast.future import Future
     from pyraft_fast.machines._changes import Change, Changes
@@ -57,13 +58,14 @@ if TYPE_CHECKING:
 __all__ = [
     "Change", "Changes", "DictChange", "Future", "Index", "Leases", "Login", "Machine", "Node",
     "Page", "Position", "RaftException", "RaftNode", "Service", "Stored", "Table", "Timer",
-    "Timers", "__version__", "converts", "make_default_node", "parse_default_args", "raft", "read",
-    "resp", "write",
+    "Timers", "__version__", "converts", "make_default_node", "open_snapshot", "parse_default_args",
+    "raft", "read", "resp", "write",
 ]  # fmt: skip
 
 _EXPORTS = {
     "_commands.acl.login": ["Login"],
     "_server.tasks.services": ["Service"],
+    "_snapshots": ["open_snapshot"],
     "errors": ["RaftException"],
     "future": ["Future"],
     "machines._feed.dict_changes": ["DictChange"],

@@ -43,6 +43,7 @@ class Ledger(Machine):
     holds: dict[str, Hold]
     by_cents: Index[Account] = Index("accounts", "cents")
     by_email: Index[Account] = Index("accounts", "email", unique=True)
+    by_source: Index[Transfer] = Index("transfers", "source", "cents")
     timers: Timers
 
     @write
@@ -108,6 +109,11 @@ class Ledger(Machine):
     ) -> Page[Account]:
         """A page of accounts. Pass its `next` as `after` to get the following one."""
         return self.by_cents.page(after=after, limit=limit, reverse=True)
+
+    @read
+    def payments(self, name: str, after: str | None = None) -> Page[Transfer]:
+        """A page of the transfers from one account, largest first."""
+        return self.by_source[name].page(after=after, reverse=True)
 
     @read
     def account(self, name: str) -> Account:

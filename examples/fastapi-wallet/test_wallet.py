@@ -42,6 +42,12 @@ def test_accounts_with_equal_balances_are_listed_once(web):
     assert web.get("/accounts", params={"after": "nonsense"}).status_code == 400
 
 
+def test_an_account_lists_only_its_own_payments(web):
+    web.put("/transfers/1", json=RENT)
+    web.put("/transfers/2", json={"source": "bob", "target": "ann", "cents": 5})
+    assert web.get("/accounts/ann/payments").json() == {"items": [RENT], "next": None}
+
+
 def test_an_email_belongs_to_one_account(web):
     answers = [web.put(f"/accounts/{name}/email/a@example.org") for name in ("ann", "bob")]
     assert [answer.status_code for answer in answers] == [200, 409]

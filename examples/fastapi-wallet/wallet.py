@@ -15,6 +15,7 @@ app = FastAPI(lifespan=node.lifespan)
 
 app.get("/accounts")(ledger.richest)
 app.get("/accounts/{name}")(ledger.account)
+app.get("/accounts/{name}/payments")(ledger.payments)
 app.post("/accounts/{name}/deposits")(ledger.deposit)
 app.put("/accounts/{name}/email/{email}")(ledger.set_email)
 app.post("/holds/{id}")(ledger.hold)

@@ -89,8 +89,8 @@ def best_successor(raft: RaftState, can_catch_up: bool = True) -> Progress | Non
     """
     alive = [peer for peer in raft.voting_peers if is_alive(raft, peer)]
     if alive and not can_catch_up:
-        longest = max(peer.match for peer in alive)
-        alive = [peer for peer in alive if peer.match == longest]
+        longest = max((peer.match, peer.next) for peer in alive)  # sent entries arrive first
+        alive = [peer for peer in alive if (peer.match, peer.next) == longest]
     if not alive:
         return None
     highest = max(_rank(raft, peer) for peer in alive)

@@ -11,15 +11,16 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
 from pyraft_fast._config.flags import tool_parser
+from pyraft_fast._progress import ProgressLine
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
     add_client_flags,
     client_options,
     explained,
 )
-from pyraft_fast._tools.data.download import fetch, write_file
-from pyraft_fast._tools.data.progress import ProgressLine
+from pyraft_fast._tools.data.download import write_file
 from pyraft_fast._tools.replay.program import ReplayProgram
+from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._threads import Client
 
 DESCRIPTION: Final = """\

@@ -10,7 +10,7 @@ import contextlib
 import ssl
 import time
 from collections import defaultdict, deque
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pyraft_fast._config.address import Address
@@ -24,6 +24,7 @@ from pyraft_fast.client._rules import (
     CommandKind,
     Operation,
 )
+from pyraft_fast.client._threads import snapshot_through
 from pyraft_fast.client._typed import asking
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
@@ -198,6 +199,12 @@ class AsyncClient(BaseClient):
         if calls is None:
             calls = self._calls[machine] = Calls(machine, asking(machine, self._send))
         return calls  # type: ignore[return-value]
+
+    @contextlib.asynccontextmanager
+    async def snapshot(self, machine: type[M], *others: type[Machine]) -> AsyncIterator[M]:
+        """Like `Client.snapshot`, for `async with`. A thread loads the copy."""
+        with await asyncio.to_thread(snapshot_through, self, machine, others) as copy:
+            yield copy
 
     def _send(self, words: list[Any], kind: CommandKind) -> Future:
         answer = SentCall(words)

@@ -5,13 +5,19 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import sys
 import time
 import traceback
 from collections import defaultdict
+from collections.abc import Iterable
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pyraft_fast._config.address import Address
+from pyraft_fast._progress import ProgressLine
+from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._base import BaseClient
+from pyraft_fast.client._groups import GroupMap
 from pyraft_fast.client._rules import (
     CONNECT_SECONDS,
     GROUPS,
@@ -87,6 +93,15 @@ class Client(BaseClient):
             return answer
 
         return Waiting(lambda kind: None, asking(machine, send))[machine]
+
+    def snapshot(self, machine: type[M], *others: type[Machine]) -> AbstractContextManager[M]:
+        """A read-only copy of a machine in this process: `with client.snapshot(Desk) as desk`.
+
+        It has the machine's fields, indexes and reads, and every write acknowledged so far.
+        `others` are the machines that those reads use. It costs the cluster what a backup does, and
+        needs the same permission.
+        """
+        return snapshot_through(self, machine, others)
 
     def groups(self) -> list[int]:
         """The numbers of the cluster's groups; empty if it is not divided into groups."""
@@ -229,3 +244,18 @@ class Client(BaseClient):
         self._lines, self._free = set(), defaultdict(list)
         self._cluster = self._cluster.twin()
         self._pid = os.getpid()
+
+
+def snapshot_through(
+    client: BaseClient, machine: type[M], others: Iterable[type[Machine]]
+) -> AbstractContextManager[M]:
+    """Fetch and load a backup. That takes a client of its own, which stays with one node."""
+    from pyraft_fast._snapshots import read_copy, spooled  # most clients never need the stores
+
+    own = Client.__new__(Client)
+    own.timeout, own.silence, own._cluster = client.timeout, client.silence, client._cluster.twin()
+    own._cluster.map = GroupMap(0)  # if there are groups, that one has the machines
+    own._set_up()
+    with own, ProgressLine(sys.stderr) as progress, spooled(fetch(own, progress)) as path:
+        progress.clear()
+        return read_copy(path, machine, others)

@@ -16,7 +16,7 @@ from tests import ROOT
 from tests.support.sources import PACKAGE, PYTHON, imports, nodes_of
 
 BASE = {"errors", "future", "read_level", "_compiled", "_limits", "_native", "_version"}
-BASE |= {"_fork", "_moved", "_platform", "_serialization"}
+BASE |= {"_fork", "_moved", "_platform", "_progress", "_serialization"}
 SERVER = {"_commands", "_config", "_ipc", "_rdb", "_security", "_storage", "protocol"}
 
 # Each layer, and the other layers that it may import besides BASE. A module belongs to the layer
@@ -37,7 +37,8 @@ LAYERS: dict[str, set[str]] = {
     "worker": {"_commands", "protocol"},
     "machines": {"_commands", "protocol", "worker"},
     "ready": {"_commands", "machines"},  # as any program could write them, but for the levels
-    "client": {"_config", "machines", "protocol"},
+    "_snapshots": {"_commands", "_ipc", "_storage", "machines"},
+    "client": {"_config", "_snapshots", "machines", "protocol"},
     "_server": SERVER | {"_server.sharding", "common", "worker"},
     "_server.sharding": SERVER - {"_ipc"} | {"client"},  # the server gives it a replica
     "_server.relay": SERVER | {"_server", "client", "machines"},
@@ -57,8 +58,10 @@ LAYERS: dict[str, set[str]] = {
     "_legacy": set(),
     "_tools": set(),
     "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
-    "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"},
+    "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"}
+    | {"_snapshots", "machines"},
     "_tools.data": SERVER
+    | {"_snapshots", "machines"}
     | {"_server", "_server.sharding", "_server.zookeeper", "_tools.replay", "client", "worker"},
     "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"},
@@ -69,7 +72,7 @@ LAYERS: dict[str, set[str]] = {
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
     "run_raft": {"cli"},
     "__main__": {"cli"},
-    "__init__": {"_commands", "_server.tasks", "machines", "node", "raft", "resp"},
+    "__init__": {"_commands", "_server.tasks", "_snapshots", "machines", "node", "raft", "resp"},
 }
 
 # Within these packages, a folder or module imports only those before it.

@@ -411,6 +411,9 @@ class Checks:
         fault."""
         if machine.wants_out and text.startswith("the cluster refuses this node"):
             return  # it was removed before it learned that it had joined
+        if "was removed from the cluster" in text and self.simulation.replace_after_seconds:
+            machine.wants_out = True  # it was silent for too long while it looked for the cluster
+            return
         if text == "the node was stopped while it started" and machine.is_told_to_stop:
             return
         if text.startswith("the consensus process ended") and machine.child_kills >= DEATHS_MAX:

@@ -34,6 +34,7 @@ ERRORS: Final = (
     "FORGOTTEN",
     "TOOLATE",
     "DUPLICATE",
+    "ERR office.claim cannot index",
     "WRONGPASS",
     "NOPERM",
     "ERR office.misbehave",  # has crashed or hung

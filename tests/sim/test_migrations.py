@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.errors import Uncertain
+from pyraft_fast.errors import TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
+from pyraft_fast.machines._versions import driver
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
@@ -40,6 +41,36 @@ def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def entry(node: simulated.Machine) -> Any:
     return node.host.machines.versions.lineages["seats"].entry
+
+
+def test_a_job_that_starts_over_does_not_switch_twice(monkeypatch: pytest.MonkeyPatch) -> None:
+    propose, switches = driver.MigrationDriver._submit, []
+
+    def interrupted(self: Any, name: str, step: str, *arguments: Any) -> Any:
+        job = propose(self, name, step, *arguments)
+        if step == "switched" and not switches:
+            switches.append(next(job))
+            yield 0.00001  # it is computed but not committed, and the next job begins at once
+            self._cluster.loop.call_soon(self.start)
+            raise TryAgain
+        yield from job
+
+    def slow_save(self: Any, *arguments: Any, **named: Any) -> Any:
+        yield 0.2
+
+    monkeypatch.setattr(driver.MigrationDriver, "_submit", interrupted)
+    monkeypatch.setattr(driver.MigrationDriver, "_save", slow_save)
+    with Scene(3) as scene:
+        nodes, world = [*scene.simulation.machines.values()], scene.simulation.world
+        scene.until(call(scene.leader(), "seats.fill", 1, 3).done)
+        for node in nodes:
+            node.program = 1
+            node.kill()
+        scene.until(lambda: all(one.service and entry(one).version == 2 for one in nodes), 30)
+        world.run(world.now + 1, lambda: False)
+        read = call(scene.leader(), "seats.cents", "s1", "s2")
+        scene.until(read.done)
+        assert switches and read.get() == [100, 200]
 
 
 @pytest.mark.long

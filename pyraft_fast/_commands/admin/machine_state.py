@@ -29,7 +29,7 @@ VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
 
 
 def summaries(node: object) -> list[dict[str, Any]]:
-    """The name, version and number of dict items of each of a node's machines."""
+    """The name, version, number of dict items and commands of each of a node's machines."""
     machines = getattr(node, "machines", None)
     lineages = {} if machines is None else machines.versions.lineages
     return [
@@ -37,6 +37,7 @@ def summaries(node: object) -> list[dict[str, Any]]:
             "name": name,
             "version": lineage.active,
             "items": sum(len(table.data) for table in lineage.newest.tables.values()),
+            "commands": [*lineage.newest.methods],
         }
         for name, lineage in sorted(lineages.items())
     ]
@@ -51,7 +52,7 @@ def do_state(node: AdminHost, words: Words) -> str:
 
     A dict has `count`, `items` as pairs of key and value, and `next`, the offset of its next page
     or 0. A page is as current as any read, so items that are removed between two pages shift the
-    rest.
+    rest. The first page of several may have `stored`, which says where a backup has the dict.
     """
     lineages = node.machines.versions.lineages
     name = str(words[1])
@@ -87,7 +88,21 @@ def do_state(node: AdminHost, words: Words) -> str:
         }
 
     shown = node.machines.reading(shape.kind, state)()
+    if len(words) == 3 and shown[fields[0]].get("next"):
+        shown[fields[0]] |= _stored(lineages[name], fields[0])
     return json.dumps({"machine": name, "version": shape.version, "fields": shown})
+
+
+def _stored(lineage: Any, attribute: str) -> dict[str, Any]:
+    """Where a backup has a dict, if a reader without the program would find these very values."""
+    entry, table = lineage.entry, vars(lineage.newest.machine)[attribute]
+    field, traits = table.title.partition(".")[2], table.form.traits
+    is_complete = field in entry.complete or not traits.has_defaults
+    is_known = lineage.is_recorded(lineage.newest) and not entry.removed and is_complete
+    if not (is_known and traits.is_shown_as_stored and table.names.kind in (str, int)):
+        return {}
+    is_raw = table.form.is_simple
+    return {"stored": {"title": table.title, "serial": entry.serial, "is_raw": is_raw}}
 
 
 def _field(machine: Any, name: str, form: Any) -> dict[str, Any]:

@@ -386,6 +386,7 @@ class Applier:
         try:
             return row.function(self._host, words)
         except RaftException as error:
+            row.stats.fail(error)
             return error
         except BaseException as error:  # SystemExit too
             if _is_local_failure(row, error):

@@ -158,7 +158,7 @@ class CallQueue:
         if verdict is WAIT:
             return False
         if verdict is not None:
-            (self._rows.unknown if row is None else row.stats).refuse(verdict)
+            (self._rows.unknown if row is None else row.whole.stats_for(words)).refuse(verdict)
             call.finish(verdict)
             return True
         row = row.chosen_by(words)
@@ -185,7 +185,7 @@ class CallQueue:
         if row.write and reader.proposer.full:
             call.finish(too_many_calls())
             return
-        row.stats.calls += 1
+        (row.stats if row.unwrap is None else row.stats_for(call.words)).calls += 1
         call.calls = self
         self.count += 1
         if call.read_mode is None:

@@ -129,7 +129,7 @@ class Connection(Origin):
 
     def run_alone(self, row: BoundCommand, words: list[str]) -> None:
         """Run a command that no other command of this connection may overtake."""
-        row.stats.calls += 1
+        row.whole.stats_for(words).calls += 1
         if row.connection:
             self.last_command = row.name
             value = row.perform(self, words)

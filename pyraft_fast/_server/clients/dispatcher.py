@@ -280,7 +280,7 @@ class Dispatcher:
         error = transactions.refused(client, row, error)
         if client.rows is not self._front.rows:
             client.rows.advance(words[0].lower())
-        (self._front.rows.unknown if row is None else row.stats).refuse(error)
+        (self._front.rows.unknown if row is None else row.whole.stats_for(words)).refuse(error)
         client.reply(error)
 
     def _read(
@@ -300,7 +300,7 @@ class Dispatcher:
 
     def _write(self, row: BoundCommand, words: list[str]) -> None:
         client = self.connection
-        row.stats.calls += 1
+        (row.stats if row.unwrap is None else row.stats_for(words)).calls += 1
         try:
             self._front.proposer.write(client, words, row.offset)
         except CommandError as error:

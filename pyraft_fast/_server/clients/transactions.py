@@ -176,8 +176,8 @@ class Transaction(Origin):
             connection.reply([] if verdict is None else verdict)
             return True
         writes = False  # the gate may have replaced some by their errors
-        for row, _ in self.commands:
-            row.stats.calls += 1
+        for row, sent in self.commands:
+            (row.stats if row.unwrap is None else row.stats_for(sent)).calls += 1
             writes = writes or row.write
         # If the slot moves before the batch is applied, each command with a key refuses to run.
         # A PUBLISH among them would run anyway, so then the transaction needs a check of its own.

@@ -25,6 +25,7 @@ from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.parked import ParkedReply
+from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN
 from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, TryAgain, WrongType
 from pyraft_fast.future import Future
@@ -32,7 +33,6 @@ from pyraft_fast.future import Future
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
     from pyraft_fast._server.clients.front import Front
-    from pyraft_fast._server.dispatch.bound_command import BoundCommand
 
 Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
 # A key's waiters, oldest first. Consumers of the same elements share a queue (`Wait.share`).
@@ -206,7 +206,14 @@ class Waits:
             attempt.promised = waiter.keys
             for key in waiter.keys:
                 self._front.promised[key] = self._front.promised.get(key, 0) + 1
-        attempt.future.add_done_callback(lambda done: self._tried(attempt, done.value))
+
+        def tried(done: Future) -> None:
+            try:
+                self._tried(attempt, done.value)
+            except Exception as error:  # a future would only log it, and the caller wait for ever
+                self.loop.call_soon(fail, error, None, words)
+
+        attempt.future.add_done_callback(tried)
         self._front.calls.resume(attempt, waiter.row)
 
     def _tried(self, attempt: WaiterCall, value: object) -> None:
@@ -218,6 +225,8 @@ class Waits:
                 del promised[key]
         if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
             value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
+        if isinstance(value, SURELY_NOT) and waiter.keys:  # it may leave before it tries again
+            self.loop.call_later(AGAIN_SECONDS, self.touched, {waiter.database: waiter.keys})
         if isinstance(value, (Wait, *SURELY_NOT)) and waiter.last_answer is not NOT_DISMISSED:
             self.end(waiter, waiter.last_answer)
             return

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -22,7 +23,7 @@ UNLIMITED: Final = sys.maxsize
 NOWHERE: Final = -DATABASES_MAX  # the offset of a client with no database selected
 
 
-def fail(error: RaftException, node: object, words: Words) -> None:
+def fail(error: Exception, node: object, words: Words) -> None:
     """With `error` bound, a handler that raises it."""
     raise error
 
@@ -65,6 +66,15 @@ class BoundCommand(Signature):
     def chosen_by(self, words: Words) -> BoundCommand:
         """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""
         return self if self.waits_if is None or self.waits_if(words) else self.whole
+
+    def stats_for(self, words: Words) -> CommandStats:
+        """Where a call is counted: RAFT.ONCE counts as the write that it wraps."""
+        inner: Any = None
+        if self.unwrap is not None:
+            with suppress(RaftException, IndexError):
+                inner = self.unwrap(words)[0]
+        stats: CommandStats = (inner or self).stats
+        return stats
 
     def as_read(self, function: Callable[[Any, Any], Any]) -> BoundCommand:
         """A read that runs `function` under the name of this command."""

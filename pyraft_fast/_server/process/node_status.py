@@ -64,6 +64,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "clients_max": service.front.clients_max,
         "evicted_clients": service.front.stats.evicted,
         "command_stats": shard.rows.command_stats,
+        "stage_times": {**shard.stage.times},
         "other_stats": (shard.rows.unknown, shard.proposer.refused),
         "timers": service.timers.counts,
         "tracking_clients": len(service.host.store.changes.tracking.clients),

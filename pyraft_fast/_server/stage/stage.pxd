@@ -29,7 +29,7 @@ cdef class Staged(CallTally):
 
 
 cdef class Stage:
-    cdef public object failure, soon, _flight, _may_compute, _log_time_ms
+    cdef public object failure, soon, times, _flight, _may_compute, _log_time_ms
     cdef object _state, _supervisor, _monotonic
     cdef public bint is_busy
     cdef public dict _queue

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Any, Final, TypeAlias
@@ -46,6 +46,7 @@ from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.command_stats import Times
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.stage.call_supervisor import CallSupervisor
@@ -141,6 +142,7 @@ class Stage:
         ).failure(error)
         self.soon = DeferredCall(loop, self.run)
         self.is_busy = False
+        self.times: defaultdict[str, Times] = defaultdict(Times)  # by name, with any pinned version
         self._leads = False
         self._queue: dict[Key, Staged] = {}
         self._flight: deque[Staged] = deque()
@@ -426,6 +428,7 @@ class Stage:
             data, changes, size, answer = self._supervisor.run(progress.words, place, self.failure)
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
+            self.times[words[0].lower()].add(took_ns, 1)
             progress.results[progress.positions[place]] = len(staged.changes), data
             if changes:
                 staged.changes.append(changes)

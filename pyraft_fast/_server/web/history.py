@@ -67,18 +67,21 @@ class SampleHistory:
         old, new = self._lately()
         return {name: _shares_ms(old.times[name], new.times[name]) for name in new.times}
 
-    def busiest(self) -> list[tuple[str, float]]:
-        """Return the most frequent commands of the last minute, with their rates."""
+    def call_rates(self) -> dict[str, float]:
+        """Return the calls per second of each command in the last minute."""
         if not self._samples:
-            return []
+            return {}
         old, new = self._lately()
         seconds = max(new.time - old.time, SAMPLE_SECONDS)
-        rates = [
-            (name, round(max(calls - old.calls.get(name, 0), 0) / seconds, 1))
+        return {
+            name: round(max(calls - old.calls.get(name, 0), 0) / seconds, 1)
             for name, calls in new.calls.items()
-        ]
-        chosen = sorted((rate for rate in rates if rate[1] > 0), key=lambda one: -one[1])
-        return chosen[:COMMANDS_SHOWN]
+        }
+
+    def busiest(self) -> list[tuple[str, float]]:
+        """Return the most frequent commands of the last minute, with their rates."""
+        rates = [rate for rate in self.call_rates().items() if rate[1] > 0]
+        return sorted(rates, key=lambda one: -one[1])[:COMMANDS_SHOWN]
 
     def _lately(self) -> tuple[Sample, Sample]:
         return self._samples[-min(LATELY, len(self._samples))], self._samples[-1]

@@ -32,7 +32,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
         "members": [_member(member, info) for member in info["members"]],
         "groups": info.get("groups", []),
         "moves": info.get("moves", []),
-        "machines": info.get("machines", []),
+        "machines": [_machine(one, info, history) for one in info.get("machines", ())],
         "migrations": info.get("migrations", ""),
         "services": info.get("services", {}),
         "voters": len(info["voters"]),
@@ -60,6 +60,28 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
         "events": [[round(when, 1), text] for when, text in reversed(info["recent"])],
         "time": info["time"],
     }
+
+
+def _machine(
+    machine: Mapping[str, Any], info: Mapping[str, Any], history: SampleHistory
+) -> dict[str, object]:
+    """A machine with its timers, and with its commands that were used here, busiest first."""
+    rates, commands = history.call_rates(), []
+    for name in machine["commands"]:
+        stats = info["command_stats"].get(name)
+        # The leader runs a write, and the others only store its result.
+        runs = [one for key, one in info["stage_times"].items() if key.partition("@")[0] == name]
+        times = max(runs, key=lambda one: one.count, default=stats and stats.times)
+        if stats is not None and (stats.calls or stats.failed or stats.refused or runs):
+            commands.append({
+                "name": name, "rate": rates.get(name, 0), "calls": stats.calls,
+                "errors": stats.failed + stats.refused,
+                "times": [times.share_ns(at) / 1e6 for at in (0.5, 0.99)] if times.count else None,
+            })  # fmt: skip
+    timers = [one for one in info["timers"] if one["field"].partition(".")[0] == machine["name"]]
+    counts = {kind: sum(one[kind] for one in timers) for kind in ("waiting", "failing", "held")}
+    commands.sort(key=lambda one: (-one["rate"], -one["calls"]))
+    return {**machine, "commands": commands, "timers": counts if timers else None}
 
 
 def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, object]:

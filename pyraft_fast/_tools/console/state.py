@@ -3,21 +3,34 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+import re
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Any, Final, TextIO
 
+import msgspec
+
 from pyraft_fast._config.flags import FlagParser, tool_parser
+from pyraft_fast._progress import ProgressLine
+from pyraft_fast._snapshots import read_stores, spooled
 from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
+from pyraft_fast.client._backups import download
 from pyraft_fast.errors import RaftException
+from pyraft_fast.machines._values import plain
+from pyraft_fast.machines._versions.catalog import entry_of
 
+NAMED_ZONE: Final = re.compile(rb"\d\[\S+ [01]\]")  # ends a stored datetime, as in [Asia/Tokyo 0]
 EPILOG: Final = """\
   pyraft-fast state orders                  all fields, with the first items of each dict
   pyraft-fast state orders items            all items of one dict
   pyraft-fast state orders items a          one item
 
 `pyraft-fast status` lists the machines. With several groups, name a node of group 0.
-The user needs the command RAFT.STATE, and read access to the machine's name as a key.
+The user needs the command RAFT.STATE, and read access to the machine's name as a key. With --json,
+a whole dict is taken from a backup if the user may make one and the values need no program.
 
 exit status: 0 done; 1 no such machine, field or item, or no answer; 2 invalid flags.
 """
@@ -33,6 +46,9 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     member, text = ask_any(named, *words)
     state = json.loads(text)
     field = state["fields"].get(args.field, {})
+    if (stored := field.pop("stored", None)) and args.json:
+        with suppress(RaftException):  # such as a user who may not make backups
+            field |= _from_backup(partial(ask, named, member), state["machine"], field, stored)
     while field.get("next"):
         page = json.loads(ask(named, member, *words, "FROM", field["next"]))["fields"][args.field]
         field["items"] += page["items"]
@@ -42,6 +58,27 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     shown = [json.dumps(state, indent=2)] if args.json else _lines(state)
     out.writelines(f"{line}\n" for line in shown)
     return 0
+
+
+def _from_backup(
+    command: Callable[..., Any], machine: str, field: dict[str, Any], stored: dict[str, Any]
+) -> dict[str, Any]:
+    """A whole dict at one moment, which costs the node far less than its pages do."""
+    with ProgressLine(sys.stderr) as progress:
+        pieces = download(command, command("RAFT.BACKUP"), progress)
+        with spooled(pieces) as path:
+            databases = read_stores(path, stored["title"].__eq__).databases
+    if entry_of(databases, machine).serial != stored["serial"]:
+        return {}  # its type may have changed
+    table, kind = databases.enter(stored["title"]), type(field["items"][0][0])
+    items = []
+    for name in table.live_keys():
+        value = table.data.get(name)
+        if type(value) is bytes and NAMED_ZONE.search(value):
+            return {}  # only its type can tell it from text
+        data = plain.decode(value) if type(value) is bytes and not stored["is_raw"] else value
+        items.append([kind(name), data])
+    return {"count": len(items), "items": json.loads(msgspec.json.encode(items)), "next": 0}
 
 
 def _parser() -> FlagParser:

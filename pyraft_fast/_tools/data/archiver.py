@@ -19,14 +19,15 @@ from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import raw
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import header, records
+from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.process.startup import make_folder
 from pyraft_fast._storage.disk import FULL, failed, failing
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._tools.data.archive import NAME, Archive, backup_name, entries_name
-from pyraft_fast._tools.data.download import download, replacing, shown, write_file
+from pyraft_fast._tools.data.download import replacing, shown, write_file
 from pyraft_fast._tools.data.inspector import Inspector
-from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast._tools.data.timeline import missing, system_commands
+from pyraft_fast.client._backups import download
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import RaftException, StartError, StorageError, Unavailable
 
@@ -224,7 +225,8 @@ class Archiver:
 
     def _fetch_snapshot(self) -> None:
         def pieces() -> Iterator[bytes]:
-            for piece in download(self._client, self._client.command("RAFT.BACKUP"), silent):
+            command = self._client.command
+            for piece in download(command, command("RAFT.BACKUP"), silent):
                 yield piece
                 if time.monotonic() >= self._poll_at:
                     self._poll()

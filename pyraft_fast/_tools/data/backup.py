@@ -20,7 +20,9 @@ from typing import Final, TextIO
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._limits import MIB
+from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.sharding.backups import BackupParts
+from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._storage.snapshot import verify_snapshot
 from pyraft_fast._tools.data.archive_metrics import serve_metrics
 from pyraft_fast._tools.data.archiver import Archiver, locked
@@ -30,10 +32,9 @@ from pyraft_fast._tools.data.connection_flags import (
     client_options,
     explained,
 )
-from pyraft_fast._tools.data.download import fetch, shown, write_file
-from pyraft_fast._tools.data.inputs import unpacked
+from pyraft_fast._tools.data.download import shown, write_file
 from pyraft_fast._tools.data.outages import Outages
-from pyraft_fast._tools.data.progress import ProgressLine
+from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import ConfigError
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -17,11 +16,6 @@ ADDRESS_HELP: Final = (
     "a node of the cluster, or several: HOST:PORT,HOST:PORT; with TLS "
     "rediss://HOST:PORT?ssl_ca_certs=FILE"
 )
-
-
-def redacted(argument: str) -> str:
-    """Hide the password in an argument that was taken for a file but may be an address."""
-    return re.sub(r"(?s).*@(?=.*:\d)|.*:.*@", "***@", argument)
 
 
 def add_client_flags(parser: argparse.ArgumentParser) -> None:

@@ -21,8 +21,8 @@ from pyraft_fast._rdb.payload import dump_libraries
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._server.sharding.backups import refuse_part
 from pyraft_fast._storage import snapshot
+from pyraft_fast._storage.inputs import TOP_BYTES, read_top, unpacked
 from pyraft_fast._tools.data import aof
-from pyraft_fast._tools.data.inputs import TOP_BYTES, read_top, unpacked
 from pyraft_fast._tools.data.scratch import Scratch
 from pyraft_fast._tools.data.target import ImportTarget
 from pyraft_fast.errors import BadPayload, DamagedFile, StorageError

@@ -11,6 +11,7 @@ from types import FrameType
 from typing import Final, TextIO
 
 from pyraft_fast._config.flags import tool_parser
+from pyraft_fast._progress import ProgressLine
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
     add_client_flags,
@@ -22,7 +23,6 @@ from pyraft_fast._tools.data.connection_flags import (
 from pyraft_fast._tools.data.deadlines import clock_warning
 from pyraft_fast._tools.data.files import copy_file
 from pyraft_fast._tools.data.outages import Outages
-from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast._tools.data.rounds import Copier, Count, UncopiedKeys
 from pyraft_fast._tools.data.source import PASSWORD_VARIABLE, ImportSource, is_url, read_url
 from pyraft_fast._tools.data.target import ImportTarget

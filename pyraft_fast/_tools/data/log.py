@@ -28,6 +28,7 @@ from pyraft_fast._server.link.members import read_members
 from pyraft_fast._storage.dump import shown_word
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.data.archive import ArchiveHistory
+from pyraft_fast._tools.data.arguments import Arguments
 from pyraft_fast._tools.replay.history import History
 
 WORDS_SHOWN: Final = 32
@@ -36,7 +37,7 @@ RECENT_RESULTS_MAX: Final = 1024  # more than a stage has in flight
 ZOOKEEPER_HASH: Final = re.compile(r"(?<=:)[A-Za-z0-9+/]{27}=")  # in an identity or an ACL
 DESCRIPTION: Final = """\
 List the writes in a node's folder or an archive, with the index and time of their log
-entries. The node may be running. Users' passwords are hidden.
+entries. The node may be running. Users' passwords and the secrets of models are hidden.
 """
 EPILOG: Final = """\
   pyraft-fast log n1 --grep flushall
@@ -51,10 +52,11 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     """Run the command and return its exit status. `put_out("")` flushes the output."""
     args = _parser().parse_args(argv)
     past = timeline.open_history(args.folder, args.nid)
+    arguments = Arguments(timeline.open_history(args.folder, args.nid))  # it reads ahead
     for entry in _effective(past, args.since):
         for offset, logged in decode_record(entry.record):
             for place, words in _unwrapped(offset, logged):
-                texts = _texts(place, words)
+                texts = _texts(place, words, arguments)
                 if args.grep is None or args.grep.search(" ".join(texts)):
                     put_out((_as_json if args.json else _as_text)(entry, place, texts) + "\n")
     put_out("")
@@ -131,12 +133,12 @@ def _unwrapped(offset: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
         yield offset, words
 
 
-def _texts(offset: int, words: list[Any]) -> list[str]:
+def _texts(offset: int, words: list[Any], arguments: Arguments) -> list[str]:
     """A command's words as text, without passwords and their hashes."""
     if offset == SYSTEM_OFFSET:  # the further arguments are internal, and may hold users
         subject = [word for word in words[1:2] if isinstance(word, str)]
         return ["agree"] if words[0] == AGREE else [*words[0].split(), *subject]
-    texts = without_secrets([_decoded(word) for word in words])
+    texts = without_secrets([_decoded(word) for word in arguments.shown(words)])
     if texts[0].startswith("zookeeper.open"):
         return [*texts[:2], REDACTED]
     if texts[0].startswith("zookeeper."):

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, TextIO
 
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._limits import SLOTS
+from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.sharding.slots import Slots
 from pyraft_fast._server.sharding.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS
 from pyraft_fast._tools.data.connection_flags import (
@@ -21,7 +22,6 @@ from pyraft_fast._tools.data.connection_flags import (
     explained,
 )
 from pyraft_fast._tools.data.outages import Outages
-from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import CommandError, ConfigError
 

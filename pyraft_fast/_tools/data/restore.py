@@ -22,10 +22,10 @@ from pyraft_fast._rdb.files import NAMES
 from pyraft_fast._server.process.restore import has_log, restore
 from pyraft_fast._server.process.startup import clean_folder, make_folder
 from pyraft_fast._storage import names
+from pyraft_fast._storage.inputs import read_top, unpacked
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast._storage.manifest import forget_log
 from pyraft_fast._storage.snapshot import snapshot_path
-from pyraft_fast._tools.data.inputs import read_top, unpacked
 from pyraft_fast._tools.data.restored_timers import RestoredTimers
 from pyraft_fast._tools.data.rewind import NEVER, find_moment, write_moment
 from pyraft_fast._tools.data.timeline import TIME_HELP, open_history, read_time, shown_time

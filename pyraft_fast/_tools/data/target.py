@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from pyraft_fast._limits import COMMAND_BYTES_MAX, KIB, MIB
 from pyraft_fast._native._routing import slot_of
+from pyraft_fast._progress import size_of
 from pyraft_fast._rdb.payload import (
     VERSIONS,
     dump_libraries,
@@ -21,7 +22,6 @@ from pyraft_fast._rdb.payload import (
 from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
 from pyraft_fast._tools.data.pieces import COUNTING, length_of, lifetimes_of, pieces_of, words_in
-from pyraft_fast._tools.data.progress import size_of
 from pyraft_fast.client._batches import Batches
 from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
 

@@ -15,7 +15,7 @@ cdef class MachineTransaction:
     cdef public object outcome
     cdef public str command
     cdef public bint is_open
-    cdef public bint is_write
+    cdef public bint is_write, is_snapshot
     cdef public object thread
     cdef public int level
     cdef object _on_level

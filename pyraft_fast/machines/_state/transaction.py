@@ -82,6 +82,7 @@ class MachineTransaction:
         self.command = ""
         self.is_open = False
         self.is_write = False
+        self.is_snapshot = False  # one read stays open, so it must not collect its copies
         self.thread = 0  # in which the stage runs
         # These remove what a command has left in a machine outside its state; see `_attributes`.
         self.resets: dict[Any, Callable[[], Any]] = {}
@@ -190,6 +191,8 @@ class MachineTransaction:
 
     def refuse(self, what: str) -> CommandError:
         """The error for a change that `may_change` does not allow."""
+        if self.is_snapshot:
+            return CommandError(f"a snapshot is read-only: to change {what}, call the cluster")
         if self.is_write:
             return CommandError(
                 f"another thread cannot change {what}: return its result to the write, or call "
@@ -335,7 +338,7 @@ class StoreView:
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
         elif notes.has_unknown:  # only a newer release knows them, and a write must keep them
             self.transaction.note_unknown((self.title, name), form, decode(stored), value)
-        if not form.is_fixed:
+        if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
         return value
 

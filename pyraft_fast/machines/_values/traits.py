@@ -38,10 +38,25 @@ class Traits:
         self.hides_bools = any(scalar.hides_bools for scalar in scalars)
         self.may_show_bools = bool(self.kinds & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
         self.may_show_bools |= any(record.shows_itself or record.has_extras for record in records)
+        # A stored value can be shown without its type.
+        self.is_shown_as_stored = not (
+            self.is_foreign
+            or any(one.shows_itself or one.has_extras or one.is_array for one in records)
+            or any(field.name != field.stored_name for field in fields)
+        )
         self.takes_bytes = any(
             isinstance(part, Scalar) and part.allows(*BYTES)
             for part in getattr(codec, "members", [codec])
         )
+
+
+def holds_secret(codec: Codec) -> bool:
+    """Whether a type is one like pydantic's `SecretStr`, or has one outside of its records."""
+    records = {part for part in codec.walk(set()) if isinstance(part, RecordCodec)}
+    return any(
+        isinstance(part, Foreign) and hasattr(part.cls, "get_secret_value")
+        for part in codec.walk({*records})
+    )
 
 
 def _has_own_tags(codec: Codec) -> bool:

@@ -33,6 +33,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     former: list[int] = []  # checksums of the other schemas that this version has had
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
     calls: dict[str, Labels] = {}  # what the arguments of its timers stand for, by command
+    secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
 
     def but(self, **changes: Any) -> CatalogEntry:
         """A copy with some fields changed."""

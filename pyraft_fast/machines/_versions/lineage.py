@@ -21,6 +21,7 @@ from pyraft_fast.machines._classes.shape import VERSION, Method, shape_of
 from pyraft_fast.machines._classes.timers import commands_in
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
+from pyraft_fast.machines._values.traits import holds_secret
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.evolution import Evolution
@@ -118,6 +119,18 @@ class Release:
                 for at, form in enumerate(method.forms, 1):
                     found[name] |= labels(form.codec, f", in argument {at},")
         return found
+
+    @cached_property
+    def secrets(self) -> list[str]:
+        """The parameters of writes, and the fields inside them, that hold a secret."""
+        found = set()
+        for method in (method for method in self.shape.methods.values() if method.is_write):
+            for at, form in enumerate(method.forms, 1):
+                found |= {f"{method.name} {at}"} if holds_secret(form.codec) else set()
+                for record in form.traits.records:
+                    for field, inner in record.fields:
+                        found |= {field.name, field.stored_name} if holds_secret(inner) else set()
+        return sorted(found)
 
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
         """Why this class cannot use a field that was stored as an entry describes it."""
@@ -267,6 +280,7 @@ class Lineage:
             found["former"] = [at for at in former if at < 0] if self._retyped(release) else former
         if self.transaction.store.level >= rules.REMOVED_FIELDS:
             found["removed"], found["calls"] = self._removed(release), release.calls
+            found["secrets"] = release.secrets
         return found
 
     def _removed(self, release: Release) -> Schema:
@@ -301,7 +315,8 @@ class Lineage:
         if (entry.version, entry.schema) != (release.version, release.schema):
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
-        has_calls = entry.calls == release.calls or self.transaction.store.level < rules.TIMER_CALLS
+        has_calls = (entry.calls, entry.secrets) == (release.calls, release.secrets)
+        has_calls = has_calls or self.transaction.store.level < rules.TIMER_CALLS
         return has_defaults and has_calls and entry.labels == release.labels
 
     def incomplete(self, release: Release) -> list[str]:

@@ -99,14 +99,24 @@ function showWarnings(status) {
   byId("warnings").hidden = !said.length;
 }
 
-function showFigures({ rates, clients, keys }) {
+function showFigures({ rates, clients, machines }) {
   const more = (text) => make("p", "more", text);
+  const total = (part) => count(machines.reduce((sum, machine) => sum + part(machine), 0));
+  const timers = (kind) => total((machine) => machine.timers?.[kind] ?? 0);
+  const others = machines.length
+    ? [
+        figure("Items", total((machine) => machine.items), more(`in ${machines.map((one) => one.name).join(", ")}`)),
+        figure("Timers", timers("waiting"), more(`${timers("failing")} failing, ${timers("held")} held`)),
+      ]
+    : [
+        figure("Traffic per second", bytes(latest(rates.bytes)), curve(rates.bytes)),
+        figure("Clients", count(clients.now), more(`of ${count(clients.most)} at most`)),
+      ];
   fill(
     "figures",
     figure("Commands per second", count(latest(rates.commands)), curve(rates.commands)),
     figure("Writes per second", count(latest(rates.writes)), curve(rates.writes)),
-    figure("Traffic per second", bytes(latest(rates.bytes)), curve(rates.bytes)),
-    figure("Clients", count(clients.now), more(`of ${count(clients.most)} at most`)),
+    ...others,
   );
 }
 
@@ -247,8 +257,17 @@ function showMachines({ machines, migrations }) {
     }
     const view = machineViews.get(machine.name);
     view.size.textContent = ` version ${machine.version}, ${items(machine.items)}`;
+    if (machine.timers) view.size.textContent += `, ${count(machine.timers.waiting)} of them timers`;
     view.refresh();
   }
+  const commands = machines.flatMap((machine) => machine.commands);
+  byId("calls").hidden = !commands.length;
+  fill("commands", ...commands.map(commandRow));
+}
+
+function commandRow({ name, rate, calls, errors, times }) {
+  const cells = [...[rate, calls, errors].map(count), ...(times ? times.map(millis) : ["", ""])];
+  return make("tr", "", make("td", "", name), ...cells.map((text) => make("td", "number", text)));
 }
 
 function showTimes({ times }) {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import os
+import re
 import shutil
 import tempfile
 import zlib
@@ -13,7 +14,6 @@ from typing import IO, Any, Final
 
 from pyraft_fast._limits import MIB
 from pyraft_fast._platform import DESCRIPTORS
-from pyraft_fast._tools.data.connection_flags import redacted
 from pyraft_fast.errors import DamagedFile, StorageError
 
 TOP_BYTES: Final = 4096
@@ -22,6 +22,11 @@ ARCHIVES: Final = {  # the offset and bytes of each signature
     "zip": (0, b"PK\x03\x04"), "bzip2": (0, b"BZh"), "xz": (0, b"\xfd7zXZ"),
     "zstd": (0, b"\x28\xb5\x2f\xfd"), "tar": (256, b"\x00ustar"),
 }  # fmt: skip
+
+
+def redacted(argument: str) -> str:
+    """Hide the password in an argument that was taken for a file but may be an address."""
+    return re.sub(r"(?s).*@(?=.*:\d)|.*:.*@", "***@", argument)
 
 
 def read_top(path: str) -> bytes:

@@ -1,0 +1,149 @@
+"""A read-only copy of a machine in the caller's own process, made from a backup."""
+
+from __future__ import annotations
+
+import os
+import random
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from datetime import datetime
+from functools import partial
+from types import SimpleNamespace
+from typing import Any, Final, NoReturn, TypeVar
+
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, read_agreement
+from pyraft_fast._commands.state.codes import DATABASE
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.upgrades import is_converting
+from pyraft_fast._ipc.spawn import interpreter
+from pyraft_fast._progress import ProgressLine
+from pyraft_fast._storage.inputs import unpacked
+from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._storage.snapshot import read_items, read_meta
+from pyraft_fast.errors import CommandError, ConfigError, StorageError
+from pyraft_fast.machines._classes.machine import Machine, NothingYet
+from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._machines import Machines
+
+M = TypeVar("M", bound=Machine)
+PROGRESS_ITEMS: Final = 4096
+
+
+@contextmanager
+def open_snapshot(
+    source: str | os.PathLike[str], machine: type[M], *others: type[Machine],
+    until: datetime | None = None, program: str | None = None,
+) -> Iterator[M]:  # fmt: skip
+    """A read-only copy of a machine, from a backup file, an archive or a node's folder.
+
+    It has the machine's fields, indexes and reads. `others` are the machines that those reads use.
+    For a folder, `until` and `program` mean what they do for `pyraft-fast restore`.
+    """
+    with ExitStack() as stack:
+        path = os.fspath(source)
+        if os.path.isdir(path):
+            folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="pyraft-fast-"))
+            path = _restore(path, folder, until, program)
+        elif until is not None:
+            raise ConfigError(f"{path} is one moment; `until` needs an archive or a node's folder")
+        copy = read_copy(stack.enter_context(unpacked(path)), machine, others)
+    with copy as found:
+        yield found
+
+
+def _restore(source: str, folder: str, until: datetime | None, program: str | None) -> str:
+    """Replay a log into a backup. That takes a process of its own, as it runs the program."""
+    flags = ["-i", "copy", "--dir", folder, *(["--program", program] if program else [])]
+    flags += [] if until is None else ["--until", until.isoformat()]
+    command = [interpreter(), "-m", "pyraft_fast", "restore", *flags, "--", source]
+    with ProgressLine(sys.stderr) as progress:
+        progress.show(f"replaying {source}")
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise StorageError(done.stderr.strip())
+    return NodeFile.LOAD.path(folder, "copy")
+
+
+@contextmanager
+def spooled(pieces: Iterable[bytes]) -> Iterator[str]:
+    """The path of a temporary file with these bytes."""
+    with tempfile.NamedTemporaryFile(prefix="pyraft-fast-") as file:
+        file.writelines(pieces)
+        file.flush()
+        yield file.name
+
+
+def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
+    """The catalog and some stores of machines from a snapshot. Raises StorageError."""
+    meta, main = read_meta(path), Store()
+    main.begin(meta.time_ms)
+    store = None
+    with ProgressLine(sys.stderr) as progress:
+        for count, (key, code, value, deadline_ms) in enumerate(read_items(path)):
+            if code == DATABASE:
+                is_kept = isinstance(key, str) and (key == MACHINES or is_wanted(key))
+                store = main.databases.load(key, value) if is_kept else None
+            elif store is not None:
+                store.load_item(key, code, value, deadline_ms)
+            if count % PROGRESS_ITEMS == PROGRESS_ITEMS - 1:
+                progress.show(f"loading: {count + 1:,} items", count, meta.keys)
+    if meta.agreement:
+        main.agree(read_agreement(meta.agreement))
+    return main
+
+
+def read_copy(
+    path: str, machine: type[M], others: Iterable[type[Machine]]
+) -> AbstractContextManager[M]:
+    """Load a backup, and migrate it to these classes. Returns a context manager for `machine`."""
+    kinds: list[type[Machine]] = [machine, *others]
+    names = {kind.machine_name for kind in kinds}
+    store = read_stores(path, lambda title: title.partition(".")[0].partition("@")[0] in names)
+    worker = SimpleNamespace(handler={})
+    machines = Machines(SimpleNamespace(store=store, random=random.Random(), worker=worker))
+    machines.add(*kinds)
+    versions, level = machines.versions, max(store.level, LEVEL_MIN)
+    if not versions.stored_version(machine.machine_name):
+        known = ", ".join(sorted(store.databases.enter(MACHINES).data)) or "none"
+        raise ConfigError(f"the data have no machine {machine.machine_name!r}; they have {known}")
+    for lineage in versions.in_order():
+        for words in versions.entries_at_once(lineage):
+            if not is_converting(store):  # the level rises only after that
+                store.agree(store.agreement._replace(level=level))
+            versions.apply(None, words)
+    for kind in kinds:
+        _seal(machines.find(kind))
+    return _reading(machines.find(machine))
+
+
+def _seal(machine: Machine) -> None:
+    """Refuse all writes, since one that changes an item in place would seem to work."""
+
+    def refuse(name: str, *_: Any, **__: Any) -> NoReturn:
+        raise CommandError(f"a snapshot is read-only: call {name} on the cluster")
+
+    def read(method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        try:
+            return method(*args, **kwargs)
+        except NothingYet as waiting:  # nothing will ever change
+            return waiting.otherwise
+
+    for name, method in shape_of(type(machine)).methods.items():
+        if method.is_write:
+            vars(machine)[name] = partial(refuse, name)
+        elif hasattr(machine, name):
+            vars(machine)[name] = partial(read, getattr(machine, name))
+
+
+@contextmanager
+def _reading(machine: M) -> Iterator[M]:
+    transaction = machine._work
+    transaction.is_snapshot = True
+    transaction.begin(f"a snapshot of {machine.machine_name}", False, False)
+    try:
+        yield machine
+    finally:
+        transaction.end()

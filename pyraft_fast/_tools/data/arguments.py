@@ -1,0 +1,82 @@
+"""Shows the arguments of machines' calls in a log, without the program and its secrets."""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from functools import cached_property
+from typing import Any, Final
+
+import msgspec
+
+from pyraft_fast._commands.state.agreement import MACHINES, unpinned
+from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
+from pyraft_fast._server.clients.redaction import REDACTED
+from pyraft_fast._snapshots import read_stores
+from pyraft_fast._tools.data.timeline import system_commands
+from pyraft_fast._tools.replay.history import History
+from pyraft_fast.errors import StorageError
+from pyraft_fast.machines._values import plain
+from pyraft_fast.machines._values.codecs import GIVEN
+from pyraft_fast.machines._values.value_type import PREPARED
+
+# For classes that no catalog describes: below level 6, and early in a rollout.
+SECRET_NAME: Final = re.compile(r"password|passphrase|secret", re.IGNORECASE)
+
+
+class Arguments:
+    """The catalog entries in a history say which fields and parameters are secret."""
+
+    def __init__(self, past: History) -> None:
+        self._past = past
+
+    @cached_property
+    def _secrets(self) -> set[str]:
+        """Those of all releases. A call can enter the log before the entry for its class."""
+        entries: list[Any] = []
+        for place in self._past.snapshots[:1] + self._past.snapshots[1:][-1:]:
+            with suppress(StorageError):  # the listing reports damage
+                store = read_stores(place.path, lambda _: False)
+                entries += store.databases.enter(MACHINES).data.values()
+        for record in self._past.entries(0):
+            for name in (MIGRATE, COMPUTED_STEP) if b'"secrets"' in record else ():
+                entries += [word for words in system_commands(record, name) for word in words[4:5]]
+        found = (json.loads(entry) for entry in entries if isinstance(entry, bytes))
+        return {name for entry in found for name in entry.get("secrets", ())}
+
+    def shown(self, words: list[Any]) -> list[Any]:
+        """A command in which records are JSON."""
+        name = unpinned(str(words[0]).lower())
+        if "." not in name:
+            return words
+        return [
+            REDACTED if f"{name} {at}" in self._secrets else self._word(word)
+            for at, word in enumerate(words)
+        ]
+
+    def _word(self, word: Any) -> Any:
+        with suppress(ValueError, TypeError, RecursionError, msgspec.DecodeError):
+            data = word
+            if isinstance(word, bytes) and word.startswith(PREPARED):
+                data = plain.decode(word[len(PREPARED) :])
+            elif isinstance(word, str | bytes) and word.lstrip()[:1] in ("{", "[", b"{", b"["):
+                data = plain.from_json(word)  # from a Redis client
+                if self._hidden(data) == data:
+                    return word
+            if isinstance(data, dict | list | tuple):
+                return plain.to_json(self._hidden(data))
+            return data
+        return word
+
+    def _hidden(self, data: Any) -> Any:
+        if isinstance(data, dict):
+            return {
+                key: REDACTED if part is not None and self._is_secret(key) else self._hidden(part)
+                for key, part in data.items()
+                if key != GIVEN
+            }
+        return [*map(self._hidden, data)] if isinstance(data, list | tuple) else data
+
+    def _is_secret(self, key: Any) -> bool:
+        return key in self._secrets or bool(SECRET_NAME.search(str(key)))
