@@ -168,6 +168,7 @@ def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> 
 
         shows("#members", "leader")
         shows("#machines", "orders version 1, 120 items")
+        shows("#figures", "in orders")
         browser.click("#machines summary")
         shows("#machines td:last-child", '{"item":"<img src=x>","is_paid":false}')
         browser.click("#machines button")

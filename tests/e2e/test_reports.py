@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Annotated
+from urllib.request import urlopen
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -20,7 +21,7 @@ from pydantic import BaseModel, SecretStr
 from pyraft_fast import Index, Machine, Node, Stored, Timers, open_snapshot, read, write
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import CommandError, ConfigError, NoPerm
-from tests.e2e.cluster import free_port
+from tests.e2e.cluster import eventually, free_port
 
 COUNT = 250  # more than a page of `state`
 
@@ -96,8 +97,14 @@ def folder(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def node(folder):
-    with Node("1", f"127.0.0.1:{free_port()}", machines=[Desk], folder=str(folder)) as node:
+def http():
+    return f"127.0.0.1:{free_port()}"
+
+
+@pytest.fixture(scope="module")
+def node(folder, http):
+    address = f"127.0.0.1:{free_port()}"
+    with Node("1", address, machines=[Desk], folder=str(folder), http=http) as node:
         node.sync[Desk].fill()
         node.until(Desk, lambda desk: not desk.timers, 10).get()
         yield node
@@ -186,7 +193,7 @@ def test_the_log_shows_fields_and_hides_secrets(node, client, folder):
     assert [words[-1] for words in commands if words[0].startswith("desk.timers")] == ["tag"]
 
 
-def test_a_write_is_counted_under_its_own_name(node, client):
+def test_a_write_is_counted_under_its_own_name(node, client, http):
     client.command("CONFIG", "RESETSTAT")
     for desk in node.sync[Desk], node.retrying(10).sync[Desk], client[Desk]:
         desk.tag(6, "x")
@@ -196,3 +203,11 @@ def test_a_write_is_counted_under_its_own_name(node, client):
     (line,) = [line for line in lines if line.startswith("cmdstat_desk.tag:")]
     assert ":calls=6," in line and "failed_calls=3" in line
     assert not any("raft.once:calls=" in line and ":calls=0" not in line for line in lines)
+
+    def on_the_page():
+        with urlopen(f"http://{http}/status.json") as page:
+            (desk,) = json.load(page)["machines"]
+        found = {one["name"]: one for one in desk["commands"] if one["times"]}.get("desk.tag", {})
+        return (found.get("calls"), found.get("errors"), desk["timers"]["waiting"]) == (6, 3, 0)
+
+    eventually(on_the_page)

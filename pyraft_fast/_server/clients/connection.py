@@ -133,7 +133,7 @@ class Connection(Origin):
         if row.connection:
             self.last_command = row.name
             value = row.perform(self, words)
-            if self.blocked and isinstance(value, HandlerError):  # nothing may ever unblock it
+            if isinstance(value, HandlerError):  # it may have queued a write, or blocked for ever
                 self.abort()
                 return
         else:

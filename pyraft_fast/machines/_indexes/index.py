@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice, pairwise
 from typing import Any, Final, Generic, TypeVar
@@ -76,26 +76,26 @@ class Index(Generic[V]):
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[V]:
         """The values from `low` to `high`. A write may change them in place."""
-        query = Query(self, low, high)
+        query = self._query(low, high)
         return [*map(query.fetch, query.names(reverse, limit))]
 
     def keys(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[Any]:
         """The keys that these items have in their table."""
-        query = Query(self, low, high)
+        query = self._query(low, high)
         return [*map(query.table.key_of, query.names(reverse, limit))]
 
     def items(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[tuple[Any, V]]:
         """Their keys and values."""
-        query = Query(self, low, high)
+        query = self._query(low, high)
         return [*map(query.item, query.names(reverse, limit))]
 
     def count(self, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
-        return Query(self, low, high).count()
+        return self._query(low, high).count()
 
     def get(self, value: Any = ...) -> V | None:
         """The first item that has this value, or None. A subscript's `get` needs no value."""
@@ -112,7 +112,7 @@ class Index(Generic[V]):
         `where` filters the values. One call tries at most 1,000 of them, or `limit` if that is
         more, so a page may be short or empty and still have a `next`.
         """
-        query = Query(self, low, high)
+        query = self._query(low, high)
         return query.page(query.fetch, after, limit, reverse, where)
 
     def page_items(
@@ -120,8 +120,11 @@ class Index(Generic[V]):
         reverse: bool = False, where: Where[V] = None,
     ) -> Page[tuple[Any, V]]:  # fmt: skip
         """The same with pairs of key and value."""
-        query = Query(self, low, high)
+        query = self._query(low, high)
         return query.page(query.item, after, limit, reverse, where)
+
+    def _query(self, low: Any, high: Any) -> Query:
+        return Query(self._order, low, high, self._equal)
 
     def check(self, where: str, tables: Mapping[str, tuple[ValueType, ValueType]]) -> None:
         """Raise ConfigError unless the table exists and the fields can always be compared."""
@@ -149,8 +152,28 @@ class Order:
     ) -> None:
         known = [view for view in table.views if isinstance(view, Indexer) and view.table is table]
         self.indexer = known[0] if known else Indexer(table)
-        self.entries = Entries(name, Layout(table.form, fields), unique)
+        self.entries = Entries(Layout(table.form, fields), unique, name)
         self.indexer.add(self.entries)
+
+    def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
+        """The names within the bounds. This and the next four methods date from release 0.3."""
+        return [*Query(self, low, high).names(reverse, limit)]
+
+    def count(self, low: Any, high: Any) -> int:
+        """How many items lie within the bounds."""
+        return Query(self, low, high).count()
+
+    def start(self) -> None:
+        """See `View`."""
+        self.indexer.start()
+
+    def stop(self) -> None:
+        """See `View`."""
+        self.indexer.stop()
+
+    def update(self, names: Iterable[str]) -> None:
+        """See `View`."""
+        self.indexer.update(names)
 
     def duplicates(self) -> Iterator[tuple[Any, Any]]:
         """The keys of neighbours that have equal fields. Call it inside a command."""
@@ -166,15 +189,15 @@ class Order:
 class Query:
     """The entries between two bounds. Those of the running command replace the stored ones."""
 
-    def __init__(self, index: Index[Any], low: Any, high: Any) -> None:
-        indexer, order = self._indexer, self._order = index._order.indexer, index._order.entries
+    def __init__(self, index: Order, low: Any, high: Any, equal: tuple[Any, ...] = ()) -> None:
+        indexer, order = self._indexer, self._order = index.indexer, index.entries
         table = self.table = indexer.table
         table.walk()
         indexer.prepare()
         self.fetch: Callable[[str], Any] = table.fetch
-        self._has_none = bool(index._equal)
-        first = order.layout.bound(index._equal, low)
-        last = first if high is low else order.layout.bound(index._equal, high)
+        self._has_none = bool(equal)
+        first = order.layout.bound(equal, low)
+        last = first if high is low else order.layout.bound(equal, high)
         if first is None or last is None:
             if self._has_none or order.sorted.count(b"", TOP):
                 fields = " and ".join(order.layout.fields) or "its values"

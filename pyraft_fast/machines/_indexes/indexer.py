@@ -28,11 +28,16 @@ SAMPLE_STRIDE: Final = 64
 class Entries:
     """The sorted entries of one index. With `has_none`, a range includes those with a None."""
 
-    def __init__(self, name: str, layout: Layout, is_unique: bool) -> None:
+    def __init__(self, layout: Layout, is_unique: bool, name: str = "") -> None:
         self.name = name
         self.layout = layout
         self.is_unique = is_unique
         self.sorted = SortedEntries()
+
+    def extend(self, entries: list[bytes]) -> None:
+        """Add entries, as release 0.5 allowed."""
+        for entry in entries:
+            self.sorted.add(entry)
 
     def take(
         self, first: bytes, end: bytes, reverse: bool, limit: int, has_none: bool

@@ -31,6 +31,16 @@ def test_hello_works_in_both_protocols(tmp_path: Path) -> None:
         assert client.ask("RESET", "CLIENT GETNAME") == ["RESET", None]
 
 
+def test_an_internal_error_in_a_connection_command_ends_the_connection(tmp_path: Path) -> None:
+    """EXEC may have queued its writes by then, so an error would be untrue, and one reply extra."""
+    with running(tmp_path) as node, node.client() as client:
+        assert client.ask("MULTI", "SET a 1") == ["OK", "QUEUED"]
+        (connection,) = node.service.front.clients.values()
+        connection.transaction.commands.append(None)
+        client.send("EXEC")
+        assert client.ended()
+
+
 def test_select_checks_its_index_and_quit_closes_the_connection(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         assert client.ask("SELECT 0") == "OK"
