@@ -35,7 +35,7 @@ def test_an_internal_error_in_a_connection_command_ends_the_connection(tmp_path:
     """EXEC may have queued its writes by then, so an error would be untrue, and one reply extra."""
     with running(tmp_path) as node, node.client() as client:
         assert client.ask("MULTI", "SET a 1") == ["OK", "QUEUED"]
-        (connection,) = node.service.front.clients.values()
+        (connection,) = node.engine._service.front.clients.values()
         connection.transaction.commands.append(None)
         client.send("EXEC")
         assert client.ended()
