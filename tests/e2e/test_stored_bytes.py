@@ -14,7 +14,7 @@ from tests.unit.machines.programs import kinds
 from tests.unit.machines.programs.scope import IMPORTS
 
 PROGRAM = (
-    "\n".join(line for line in IMPORTS.splitlines() if "tests." not in line)
+    "\n".join(line for line in IMPORTS.splitlines() if "tests." not in line).replace("Stored, ", "")
     + """
 import contextlib, enum, json, sys
 try:
@@ -53,7 +53,13 @@ def case(seed: int) -> list[str]:
         is_repaired = any(text in texts[1] + texts[0] * is_keyed for text in REPAIRED)
         has_none_key = is_keyed and "None" in texts[0] and kind.has("str", "path", "address")
         if not (kind.has("extended") or is_repaired or has_none_key):
-            return [kinds.declarations(kind, key), kind.text, texts[0], key.text, texts[1]]
+            return [
+                kinds.declarations(kinds.Changes(), kind, key),
+                kind.text,
+                texts[0],
+                key.text,
+                texts[1],
+            ]
 
 
 def converted(cases: list[list[str]], environment: dict[str, str]) -> list[str]:
