@@ -39,7 +39,13 @@ class User(BaseModel):
     pin: SecretStr
 
 
+class Visit(BaseModel):
+    at: datetime
+    seats: set[int] = {3, 1, 2}
+
+
 class Desk(Machine):
+    planned: dict[str, Visit]
     tickets: dict[int, Ticket]
     users: dict[int, User]
     visits: dict[str, datetime]
@@ -50,6 +56,7 @@ class Desk(Machine):
     def fill(self) -> None:
         for id in range(COUNT):
             opened = datetime(2026, 1, 1, tzinfo=timezone(timedelta(hours=id % 3)))
+            self.planned[f"p{id}"] = Visit(at=opened)
             self.visits[str(id)] = opened.astimezone(ZoneInfo("Europe/Berlin"))
             self.tickets[id] = Ticket("ab"[id % 2], opened, Decimal("1.50"), {*"zyx"})
             self.users[id] = User(number=id, pin=SecretStr("hidden-pin"))
@@ -169,7 +176,9 @@ def test_a_snapshot_from_a_file_and_from_the_past(node, client, folder, tmp_path
         assert "new" in desk.tickets[4].tags
 
 
-@pytest.mark.parametrize(("name", "pages"), [("tickets", 1), ("users", 3), ("visits", 3)])
+@pytest.mark.parametrize(
+    ("name", "pages"), [("tickets", 1), ("planned", 1), ("users", 3), ("visits", 3)]
+)
 def test_an_export_equals_the_pages(node, client, name, pages):
     items = []
     for offset in range(0, COUNT, 100):

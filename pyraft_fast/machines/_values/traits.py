@@ -40,7 +40,7 @@ class Traits:
         self.may_show_bools |= any(record.shows_itself or record.has_extras for record in records)
         # A stored value can be shown without its type.
         self.is_shown_as_stored = not (
-            self.is_foreign
+            any((part.is_foreign and part not in records) or _has_own_tags(part) for part in parts)
             or any(one.shows_itself or one.has_extras or one.is_array for one in records)
             or any(field.name != field.stored_name for field in fields)
         )
