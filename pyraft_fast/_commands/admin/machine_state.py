@@ -94,7 +94,7 @@ def do_state(node: AdminHost, words: Words) -> str:
 
 
 def _stored(lineage: Any, attribute: str) -> dict[str, Any]:
-    """Where a backup has a dict, if a reader without the program would find these very values."""
+    """The store of a dict in a backup, if a reader without the program would find these values."""
     entry, table = lineage.entry, vars(lineage.newest.machine)[attribute]
     field, traits = table.title.partition(".")[2], table.form.traits
     is_complete = field in entry.complete or not traits.has_defaults

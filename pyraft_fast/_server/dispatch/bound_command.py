@@ -68,7 +68,7 @@ class BoundCommand(Signature):
         return self if self.waits_if is None or self.waits_if(words) else self.whole
 
     def stats_for(self, words: Words) -> CommandStats:
-        """Where a call is counted: RAFT.ONCE counts as the write that it wraps."""
+        """The statistics for a call. RAFT.ONCE counts as the write that it wraps."""
         inner: Any = None
         if self.unwrap is not None:
             with suppress(RaftException, IndexError):
