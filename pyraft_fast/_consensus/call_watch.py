@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._consensus.driver import Driver
-from pyraft_fast._ipc.call_mark import RAN, RAN_AT, Memory, RunningCall, read_mark
+from pyraft_fast._ipc.call_mark import RAN, RAN_AT, TERM, TERM_AT, Memory, RunningCall, read_mark
 from pyraft_fast.errors import RaftException
 
 POLL_SECONDS: Final = 0.1
@@ -58,6 +58,10 @@ class CallWatch:
                 self._send(RunningCall().encode())
         ran_ms = int((now - self._since) * 1000)
         return call._replace(ran_ms=ran_ms, term=self._term) if serial else None
+
+    def show_term(self, term: int) -> None:
+        """Stop the stage of an earlier term, which reads the pipe only between time slices."""
+        TERM.pack_into(self._mark, TERM_AT, term)
 
     def serving_died(self) -> None:
         """Name the call that was running, before this process exits too."""

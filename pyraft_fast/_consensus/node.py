@@ -325,6 +325,11 @@ class ConsensusNode:
         driver.readiness.sent(note)
         send_note(self.links, driver.raft.membership, nid, note)
 
+    def show_term(self, term: int) -> None:
+        """The serving process is about to be told of `term`."""
+        if self._call_watch is not None:
+            self._call_watch.show_term(term)
+
     def serving_died(self) -> None:
         """This process is about to exit, because the serving process is gone."""
         if self._call_watch is not None:

@@ -31,6 +31,8 @@ class PipeHost(Protocol):
 
     def handle(self, message: pipe.ToConsensus) -> None: ...
 
+    def show_term(self, term: int) -> None: ...
+
     def serving_died(self) -> None: ...
 
 
@@ -113,6 +115,8 @@ class ParentPipe(asyncio.BufferedProtocol):
         self, role: str, term: int, leader_nid: str, leader_addr: str, serving_ok: bool
     ) -> None:
         """Report the node's current role."""
+        if self._served is not None:
+            self._served.show_term(term)
         self.send(pipe.RoleStatus(role, term, leader_nid, leader_addr, serving_ok))
 
     def resend(self) -> None:

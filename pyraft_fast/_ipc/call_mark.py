@@ -21,6 +21,9 @@ RAN: Final = struct.Struct("<I")
 RAN_AT: Final = 4
 SERIAL: Final = struct.Struct("<Q")
 SERIAL_AT: Final = LAYOUT.size - SERIAL.size
+TERM: Final = struct.Struct("<Q")  # the newest one that consensus has reported
+TERM_AT: Final = LAYOUT.size
+MARK_BYTES: Final = TERM_AT + TERM.size
 KIND: Final = "running"
 PREFIX: Final = packb([KIND, 0, 0])[:-1]
 GUILTY_KIND: Final = "guilty"  # the note with the verdicts of `_server.stage.suspects`
@@ -55,9 +58,9 @@ def map_mark(path: str, creates: bool) -> Memory:
     """Map a mark's file. Raises OSError."""
     fd = os.open(path, os.O_RDWR | os.O_CREAT * creates, 0o644)
     try:
-        if os.fstat(fd).st_size < LAYOUT.size:
-            os.pwrite(fd, bytes(LAYOUT.size), 0)  # a hole could not be filled on a full disk
-        return mmap.mmap(fd, LAYOUT.size)
+        if os.fstat(fd).st_size < MARK_BYTES:
+            os.pwrite(fd, bytes(MARK_BYTES), 0)  # a hole could not be filled on a full disk
+        return mmap.mmap(fd, MARK_BYTES)
     finally:
         os.close(fd)
 

@@ -135,7 +135,10 @@ class MachineCommand:
             logged = unpackb(packb(words))  # a tuple in an argument of type Any becomes a list
         except CommandError:
             return NotImplemented
-        return self._executor.dry_run(self.find(words).dry_run, logged)
+        answer = self._executor.dry_run(self.find(words).dry_run, logged)
+        if answer is NotImplemented:  # or 20 queued calls would all run twice, without a break
+            self._executor.idle.discard(self._name)
+        return answer
 
     def _preparing(self, version: int) -> Callable[[list[Any]], None] | None:
         """The gate's check of a new write's arguments, if it needs one."""

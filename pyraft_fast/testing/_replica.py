@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.words import Words
-from pyraft_fast._ipc.call_mark import LAYOUT
+from pyraft_fast._ipc.call_mark import MARK_BYTES
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.process.engine import Engine
@@ -164,7 +164,7 @@ class InProcessReplica(NodeService):
             steady_ns=lambda: round(loop.seconds * 1e9), disk=UnsyncedDisk(),
             start_ticker=lambda tick, seconds: None, yield_cpu=lambda: None,
             memory_bytes=lambda: 0,  # the allocators take 10 ms to walk the heap of a large suite
-            map_mark=lambda path, creates: bytearray(LAYOUT.size),
+            map_mark=lambda path, creates: bytearray(MARK_BYTES),
             make_snapshot_writer=partial(InlineSnapshotWriter, owner),
         )  # fmt: skip
         spawn: Any = partial(InMemoryConsensus, group, number, saved)

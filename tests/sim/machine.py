@@ -20,7 +20,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus import __main__ as main
 from pyraft_fast._ipc import ring as ring_module
-from pyraft_fast._ipc.call_mark import LAYOUT
+from pyraft_fast._ipc.call_mark import MARK_BYTES
 from pyraft_fast._ipc.spawn import Ends
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._server.callbacks import Callbacks
@@ -487,7 +487,7 @@ class Machine:
     def map_mark(self, path: str, creates: bool) -> bytearray:
         if self.mark is None and not creates:
             raise FileNotFoundError(path)
-        self.mark = self.mark or bytearray(LAYOUT.size)
+        self.mark = self.mark or bytearray(MARK_BYTES)
         return self.mark
 
     def fail_in_call(self, how: str) -> NoReturn:

@@ -18,7 +18,7 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.computed import Executor, Interrupted, Result
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import call_mark
-from pyraft_fast._ipc.call_mark import LAYOUT, SERIAL, SERIAL_AT, Memory
+from pyraft_fast._ipc.call_mark import LAYOUT, MARK_BYTES, SERIAL, SERIAL_AT, TERM, TERM_AT, Memory
 from pyraft_fast._ipc.sandbox import Sandbox
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import packb
@@ -47,9 +47,9 @@ class CallSupervisor:
         term: Callable[[], int], system: System,
     ) -> None:  # fmt: skip
         self._host, self._settings, self._executor = host, settings, executor
-        self._link, self._system, self.watchdog = link, system, watchdog
+        self._link, self._system, self.watchdog, self._term = link, system, watchdog, term
         self.suspects = Suspects(system.monotonic, term)
-        self._mark: Memory = bytearray(LAYOUT.size)
+        self._mark: Memory = bytearray(MARK_BYTES)
         self._serial = 0
         self._names: dict[str, str] = {}
         self._sandbox: Sandbox | None = None  # it has seen every call so far
@@ -67,6 +67,7 @@ class CallSupervisor:
             self._host.log_warn(f"cannot map {path}, so a crash would name no write: {error}")
         serial, call = call_mark.read_mark(self._mark)
         SERIAL.pack_into(self._mark, SERIAL_AT, 0)
+        TERM.pack_into(self._mark, TERM_AT, 0)
         if serial == VERDICT:
             self.suspects.report(self._host.nid, call)
         elif serial:
@@ -78,7 +79,7 @@ class CallSupervisor:
         if verdict is not None and not call_mark.read_mark(self._mark)[0]:
             (command, checksum), is_endless = verdict[0], verdict[1].is_endless
             LAYOUT.pack_into(self._mark, 0, 1, is_endless, 1, checksum, command.encode(), VERDICT)
-        self._mark = bytearray(LAYOUT.size)
+        self._mark = bytearray(MARK_BYTES)
 
     # Other nodes
 
@@ -110,6 +111,13 @@ class CallSupervisor:
             self._link.send_note("", note)
 
     # For the stage
+
+    def is_outdated(self) -> bool:
+        """Whether news of a later term is waiting in the pipe.
+
+        The next leader may be running the same calls already, and a bad one would cost both nodes.
+        """
+        return bool(TERM.unpack_from(self._mark, TERM_AT)[0] > self._term())
 
     def begin(self, goes_on: bool) -> None:
         """Some calls follow, and then `end`. With `goes_on`, they are the rest of a batch."""

@@ -279,7 +279,7 @@ class Stage:
     def run(self) -> None:
         """Compute and propose what can be, for at most a time slice."""
         try:
-            if not self._is_resting and self._may_compute():
+            if self._may_compute() and not (self._is_resting or self._supervisor.is_outdated()):
                 self._outgoing = []
                 self._run()
                 entries, self._outgoing = self._outgoing, None
@@ -439,7 +439,8 @@ class Stage:
                 progress.limit(integer(once[3]) + 1)
                 if not isinstance(answer, (Wait, *SURELY_NOT)):
                     staged.numbers[str(once[1])] = integer(once[2])
-            if self._monotonic() > until:  # so also after every interrupted call
+            # The time is also up after every interrupted call.
+            if self._monotonic() > until or self._supervisor.is_outdated():
                 self._rest(staged, self._executor.is_timer(words))
                 return
 

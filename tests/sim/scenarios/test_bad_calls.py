@@ -25,8 +25,10 @@ class Photos(Machine):
 
     @write
     def shrink(self, how: str, number: int = 0) -> int:
-        if how == "slow":
-            process().take_time(0.4)
+        if how == "nothing":
+            return 0
+        if how in ("slow", "brisk"):
+            process().take_time(0.4 if how == "slow" else 0.05)
         elif how == "killed" and process().machine.sandbox is None:
             process().machine.fail_in_call("crash")
         elif how in ("crash", "hang"):
@@ -90,6 +92,26 @@ def test_a_call_that_has_only_begun_to_hang_when_leadership_moves_costs_one_node
     cluster.run(0.5)
     assert "did not finish" in cluster.client(third).send("photos.shrink", "hang").error
     assert lost(cluster) == [leader]
+
+
+def test_a_leader_that_was_replaced_during_a_slow_call_does_not_begin_the_next_one(cluster):
+    leader, (second, _) = cluster.leader(), cluster.followers()
+    client = cluster.client(leader)
+    client.send("photos.shrink", "brisk")
+    reply = client.send("photos.shrink", "crash")
+    cluster.run(0.005)
+    cluster.client(second).call("raft", "transfer", second.nid)
+    assert "crashed" in reply.error
+    assert lost(cluster) == [second]
+
+
+def test_slow_calls_of_a_write_that_used_to_change_nothing_are_not_all_run_twice(cluster):
+    client = cluster.client(cluster.leader())
+    for _ in range(200):
+        client.call("photos.shrink", "nothing")
+    replies = [client.send("photos.shrink", "slow") for _ in range(8)]
+    assert replies[-1].result() == 8
+    assert replies[-1].seconds < 10 * 0.4
 
 
 def test_a_verdict_outlasts_the_restart_of_each_node(cluster):
