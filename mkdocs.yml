@@ -86,8 +86,8 @@ nav:
   - Contributing:
       - CONTRIBUTING.md
       - ARCHITECTURE.md
-      - internals.md
-      - formats.md
-      - extending.md
-      - testing.md
-      - design-measurements.md
+      - contributing/internals.md
+      - contributing/formats.md
+      - contributing/extending.md
+      - contributing/testing.md
+      - contributing/design-measurements.md

@@ -32,7 +32,7 @@ def main() -> str | None:
     """Write every page with links that stay inside the site. Return what is wrong, if anything."""
     shutil.rmtree(PAGES, ignore_errors=True)
     shutil.copytree(ROOT / "docs", PAGES, ignore=shutil.ignore_patterns("*.md"))
-    waiting = [*TOP_PAGES, *(f"docs/{page.name}" for page in ROOT.glob("docs/*.md"))]
+    waiting = [*TOP_PAGES, *(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/**/*.md"))]
     navigation = re.findall(r"(?m) (\S+\.md)$", (ROOT / "mkdocs.yml").read_text())
     if differing := {*map(_address, waiting)} ^ {*navigation}:
         return f"the pages and `nav` in mkdocs.yml differ in {', '.join(sorted(differing))}"

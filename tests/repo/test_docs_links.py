@@ -71,7 +71,7 @@ def test_links_and_source_paths_exist() -> None:
 
 def test_the_readme_links_to_every_page() -> None:
     linked = set(LINK.findall((ROOT / "README.md").read_text()))
-    assert {f"docs/{page.name}" for page in ROOT.glob("docs/*.md")} - linked == set()
+    assert {str(page.relative_to(ROOT)) for page in ROOT.glob("docs/**/*.md")} - linked == set()
 
 
 def test_mistakes_are_found(tmp_path: Path) -> None:
