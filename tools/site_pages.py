@@ -1,11 +1,13 @@
 """Copies the manual, which is written to be read in the repository, to where the site is built.
 
 Zensical sees only one folder. This adds the pages at the top of the repository, makes a page of
-each source file or folder that a page links to, and points the links at those pages.
+each source file or folder that a page links to, and points the links at those pages. It also adds
+the docstrings of the names that docs/api.md lists.
 """
 
 from __future__ import annotations
 
+import json
 import posixpath
 import re
 import shutil
@@ -26,6 +28,29 @@ LANGUAGES = {".py": "python", ".sh": "sh", ".yaml": "yaml", ".yml": "yaml"}
 # Code comes first, so that something like `node[Orders](...)` is not taken for a link.
 CODE_OR_LINK = re.compile(r"(?s)```.*?```|`[^`]+`|\]\((?![a-z]+:)([^)#\s]+)")
 NUMBERED_ITEM = re.compile(r"(?m)^\d\. .*\n(?:\n*   .*\n)*")
+SECTION = re.compile(r"(?m)^(?=## )")
+# How mkdocstrings shows a name, where that differs from the options in mkdocs.yml.
+OPTIONS: dict[str, dict[str, object]] = {
+    "pyraft_fast.RaftNode": {
+        "inherited_members": True, "merge_init_into_class": False, "show_bases": False,
+        "filters": [
+            "!^_", "^__getitem__$", "!^request_(change|transfer|status|snapshot|backup)",
+            "!^(fail|shutdown_from_log|info_fields|read_log|reset_stats)$",
+        ],
+    },
+    "pyraft_fast.Future": {"members": ["get", "done", "add_done_callback"]},
+    "pyraft_fast.Index": {
+        "members": ["__getitem__", "values", "keys", "items", "count", "get", "page", "page_items"],
+    },
+    "pyraft_fast.Changes": {"members": ["of"], "merge_init_into_class": False},
+    "pyraft_fast.worker.waiting.Wait": {"members": False},
+    "pyraft_fast.testing.Cluster": {
+        "members": [
+            "__getitem__", "command", "later", "handlers", "node", "now", "replace", "pass_time",
+            "change_leader", "cut", "restart", "upgrade", "check", "close",
+        ],
+    },
+}  # fmt: skip
 
 
 def main() -> str | None:
@@ -44,6 +69,25 @@ def main() -> str | None:
             page.parent.mkdir(parents=True, exist_ok=True)
             page.write_text(_relink(_markdown(path), path, waiting))
     return None
+
+
+def public_names(reference: str) -> list[str]:
+    """The dotted names in the first column of the tables in docs/api.md, or in a section of it."""
+    return [
+        f"{package[1]}.{name}"
+        for section in SECTION.split(reference)
+        if (package := re.search(r"Import these from `(.+?)`", section))
+        for cell in re.findall(r"(?m)^\| (`.+?) \|", section)
+        for name in re.findall(r"`@?([\w.]+)[^`]*`", cell)
+    ]
+
+
+def _with_docstrings(section: str) -> str:
+    """A section of docs/api.md, followed by a directive of mkdocstrings for each of its names."""
+    for name in public_names(section):
+        options = f"    options: {json.dumps(OPTIONS[name])}\n" if name in OPTIONS else ""
+        section += f"::: {name}\n{options}\n"
+    return section
 
 
 def _address(path: str) -> str:
@@ -74,6 +118,8 @@ def _markdown(path: str) -> str:
     if not _address(path).startswith("source/"):
         # GitHub continues a numbered item after three spaces, but Zensical needs four.
         text = file.read_text()
+        if path == "docs/api.md":
+            text = "".join(map(_with_docstrings, SECTION.split(text)))
         return NUMBERED_ITEM.sub(lambda item: item[0].replace("\n   ", "\n    ") + "\n", text)
     hidden = "---\nsearch:\n  exclude: true\n---\n"
     if file.is_dir():

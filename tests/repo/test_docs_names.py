@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import runpy
 from importlib import import_module
 from pathlib import Path
 
@@ -15,26 +16,29 @@ from tests.unit.server.rows_of import rows_of
 
 DOCS = ROOT / "docs"
 WITHOUT_ENTRY = {"Node", "__version__", "raft", "resp", "RaftException"}  # the last is under errors
+PUBLIC = runpy.run_path(str(ROOT / "tools/site_pages.py"))["public_names"](
+    (DOCS / "api.md").read_text()
+)
 
 
-@pytest.mark.parametrize("package", ["pyraft_fast", "pyraft_fast.client", "pyraft_fast.testing"])
-def test_the_api_reference_lists_every_exported_name(package: str) -> None:
-    listed = re.findall(rf"(?m)^::: {package}\.(\w+)$", (DOCS / "api.md").read_text())
-    assert set(import_module(package).__all__) - WITHOUT_ENTRY <= set(listed)
+@pytest.mark.parametrize("inner", ["", ".client", ".ready", ".testing"])
+def test_the_api_reference_lists_every_exported_name(inner: str) -> None:
+    package = f"pyraft_fast{inner}"
+    exported = set(import_module(package).__all__) - WITHOUT_ENTRY
+    assert {f"{package}.{name}" for name in exported} <= set(PUBLIC)
+
+
+def test_every_name_in_the_api_reference_exists() -> None:
+    for dotted in PUBLIC:
+        module, _, name = dotted.rpartition(".")
+        assert hasattr(import_module(module), name), dotted
 
 
 def test_the_manual_and_the_examples_import_only_public_names() -> None:
-    reference = (DOCS / "api.md").read_text()
-    public = {
-        *re.findall(r"(?m)^::: (\S+)$", reference),
-        *(f"pyraft_fast.{n}" for n in WITHOUT_ENTRY),
-    }
-    public |= {f"pyraft_fast.ready.{name}" for name in import_module("pyraft_fast.ready").__all__}
-    errors = reference.partition("::: pyraft_fast.errors")[2].partition("members:")[2]
-    public |= {f"pyraft_fast.errors.{name}" for name in re.findall(r"\w+", errors)}
+    public = {*PUBLIC, *(f"pyraft_fast.{name}" for name in WITHOUT_ENTRY)}
     imported = {
         f"{module}.{name}"
-        for path in [ROOT / "README.md", *DOCS.glob("*.md"), *ROOT.glob("examples/**/*.py")]
+        for path in [ROOT / "README.md", *DOCS.rglob("*.md"), *ROOT.glob("examples/**/*.py")]
         for module, names in re.findall(r"from (pyraft_fast\S*) import (.*)", path.read_text())
         for name in re.match(r"[\w, ]*", names)[0].replace(",", " ").split()
     }
