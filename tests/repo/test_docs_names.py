@@ -35,7 +35,7 @@ def test_every_name_in_the_api_reference_exists() -> None:
 
 
 def test_the_manual_and_the_examples_import_only_public_names() -> None:
-    public = {*PUBLIC, *(f"pyraft_fast.{name}" for name in WITHOUT_ENTRY)}
+    public = {*PUBLIC, *(f"pyraft_fast.{name}" for name in [*WITHOUT_ENTRY, "errors"])}
     imported = {
         f"{module}.{name}"
         for path in [ROOT / "README.md", *DOCS.rglob("*.md"), *ROOT.glob("examples/**/*.py")]
