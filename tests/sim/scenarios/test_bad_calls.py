@@ -95,11 +95,10 @@ def test_a_call_that_has_only_begun_to_hang_when_leadership_moves_costs_one_node
 
 
 def test_a_leader_that_was_replaced_during_a_slow_call_does_not_begin_the_next_one(cluster):
-    leader, (second, _) = cluster.leader(), cluster.followers()
-    client = cluster.client(leader)
-    client.send("photos.shrink", "brisk")
-    reply = client.send("photos.shrink", "crash")
-    cluster.run(0.005)
+    leader, (second, third) = cluster.leader(), cluster.followers()
+    for node, how in (leader, "brisk"), (second, "brisk"), (third, "crash"):
+        reply = cluster.client(node).send("photos.shrink", how)
+        cluster.run(0.02)  # so the leader is in the second call, with the third in its queue
     cluster.client(second).call("raft", "transfer", second.nid)
     assert "crashed" in reply.error
     assert lost(cluster) == [second]
@@ -109,9 +108,10 @@ def test_slow_calls_of_a_write_that_used_to_change_nothing_are_not_all_run_twice
     client = cluster.client(cluster.leader())
     for _ in range(200):
         client.call("photos.shrink", "nothing")
-    replies = [client.send("photos.shrink", "slow") for _ in range(8)]
-    assert replies[-1].result() == 8
-    assert replies[-1].seconds < 10 * 0.4
+    others = [cluster.client(cluster.leader()) for _ in range(8)]
+    replies = [other.send("photos.shrink", "slow") for other in others]
+    assert sorted(reply.result() for reply in replies) == [*range(1, 9)]
+    assert max(reply.seconds for reply in replies) < 10 * 0.4
 
 
 def test_a_verdict_outlasts_the_restart_of_each_node(cluster):

@@ -45,6 +45,16 @@ def test_an_entry_whose_turn_failed_is_never_acknowledged(is_swallowed):
         assert expected in second.fatal
 
 
+def test_an_error_while_a_waiter_is_answered_reaches_the_loop():
+    with Cluster() as cluster:
+        node = cluster.follower()
+        reply = cluster.client(node).block("blpop", "queue", 0)
+        fail_once(node.service.waits, "_tried")
+        cluster.client(cluster.leader()).send("rpush", "queue", "job")
+        with pytest.raises(OSError, match="Input/output error"):
+            reply.result()
+
+
 def test_a_snapshot_is_sent_although_its_size_could_not_be_read_once():
     with Cluster(tail_entries=0) as cluster:
         leader, laggard = cluster.leader(), cluster.follower()

@@ -9,6 +9,7 @@ import pytest
 
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.blocking import Wait, may_take, may_wait
+from pyraft_fast.errors import TryAgain
 from pyraft_fast.node import RaftNode
 from tests.sim.cluster import Cluster
 from tests.support.samples import sample
@@ -174,3 +175,19 @@ def test_a_job_that_arrives_in_the_last_moment_is_answered_or_stays(ending: str)
             cluster.run(0.01)
             assert (reply.result() or client.call("jobs.take")) == job
         assert outcomes == {True, False}
+
+
+def test_a_client_that_was_refused_and_left_does_not_hold_up_the_next(cluster, monkeypatch):
+    node = cluster.follower()
+    first, calls = cluster.client(node), node.service.front.calls
+    first.block("blpop", "queue", 0)
+    second = cluster.client(node).block("blpop", "queue", 0)
+
+    def refuse(_, attempt, row):
+        monkeypatch.undo()
+        node.serving.after(0.001, attempt.future.set, TryAgain("no leader"))
+        node.serving.after(0.002, attempt.waiter.abandon)
+
+    monkeypatch.setattr(type(calls), "resume", refuse)
+    cluster.client(cluster.leader()).call("rpush", "queue", "job")
+    assert second.result() == ["queue", "job"]

@@ -51,6 +51,14 @@ def test_a_ready_voter_is_preferred_to_a_longer_log(ready: dict[str, bool], chos
     assert best_successor(leader.raft, can_catch_up=False) is leader.raft.progress["3"]
 
 
+def test_a_leader_that_cannot_wait_prefers_the_voter_to_which_it_has_sent_more() -> None:
+    raft = Cluster(3).elect("1").raft
+    raft.ready["3"] = True
+    raft.progress["2"].next += 1
+    assert best_successor(raft) is raft.progress["3"]
+    assert best_successor(raft, can_catch_up=False) is raft.progress["2"]
+
+
 def test_3_10_the_successor_is_brought_up_to_date_first() -> None:
     raft = lead(raft_of())
     obey(raft)
