@@ -110,12 +110,14 @@ class RaftNode(NodeContextManager):
             self.worker = MergedWorker(None, BaseWorker(), RedisWorker())
         self.worker_map: dict[int, Worker] = {0: self.worker}
         self.worker.init_node(self)
-        self.machines = Machines(self, in_direct_read=lambda: self.engine.in_direct_read())
+        self.machines = Machines(
+            self, in_direct_read=lambda: self.engine.in_direct_read(),
+            cluster=lambda: self.engine.cluster(),
+        )  # fmt: skip
         self._machine_calls: dict[str | None, MachineCalls] = {}  # by read level
         self.engine = Engine(self, self.settings)
         self.machines.add(*settings.machines)
         self._feed = self.machines.feed
-        self.machines.set_cluster(lambda: self.engine.cluster())
         self._retrier = Retrier(self)
         self._supervisor = TaskSupervisor(self, self.engine.submit, settings.leader_tasks)
         if self._supervisor:

@@ -55,12 +55,13 @@ class Machines:
     """A node's machines. Every node adds them before it starts. `is_checked` has no effect."""
 
     def __init__(
-        self, node: MachineHost, is_checked: bool = False, in_direct_read: Callable[[], bool] = bool
-    ) -> None:
+        self, node: MachineHost, is_checked: bool = False,
+        in_direct_read: Callable[[], bool] = bool, cluster: Callable[[], int] = int,
+    ) -> None:  # fmt: skip
         self._node = node
         self._earlier_levels = EarlierLevels(self.find)
         self._transaction = MachineTransaction(
-            node.store, self._earlier_levels.enter, in_direct_read
+            node.store, self._earlier_levels.enter, in_direct_read, cluster
         )
         self.feed = Feed(self._transaction)
         node.store.changes.on_replaced = self.feed.replaced
@@ -95,8 +96,8 @@ class Machines:
 
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]
-        lineage = Lineage(self._transaction, [self._make(shape) for shape in shapes])
-        lineage.awaited = partial(self.versions.awaited_by, lineage)
+        machines = [self._make(shape) for shape in shapes]
+        lineage = Lineage(self._transaction, machines, self.versions.awaited_by)
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
         releases = lineage.releases.values()
@@ -148,10 +149,6 @@ class Machines:
         )  # fmt: skip
         reset_caches(machine)
         return machine
-
-    def set_cluster(self, cluster: Callable[[], int]) -> None:
-        """Say how to get the id of the node's cluster, which is 0 until it is known."""
-        self._transaction.cluster = cluster
 
     def _random(self) -> random.Random:
         return self._node.random if self._transaction.captured is None else self._executor.random

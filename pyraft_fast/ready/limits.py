@@ -4,8 +4,8 @@
     if not use.is_granted:
         raise TooManyRequests(retry_after=use.seconds)
 
-Denied requests cost no log entries. A window starts with its first use, so up to twice the limit
-can pass around the moment when it ends.
+While nearly all requests are denied, those cost no log entries. A window starts with its first use,
+so up to twice the limit can pass around the moment when it ends.
 """
 
 from __future__ import annotations

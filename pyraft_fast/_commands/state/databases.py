@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.state.codes import DATABASE
+from pyraft_fast._commands.state.interfaces import OnceSessions
 from pyraft_fast._commands.state.repairs import Repairs
 from pyraft_fast._commands.words import Words, int32
 from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
@@ -126,7 +127,7 @@ class Databases:
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_digesting = False  # the entry being applied is digested
-        self.once: Any = None  # the record of writes sent with RAFT.ONCE; see `once`
+        self.once: OnceSessions  # set by the applier, which runs the writes that they wrap
         self.users = Users(self)
         self.repairs = Repairs(self)
         # For program commands whose first argument is a key in a named store: that store's data.

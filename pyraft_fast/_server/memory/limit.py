@@ -9,8 +9,7 @@ clients; it still has to apply the writes of other nodes, and logs a warning abo
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.data.eviction import Policy
 from pyraft_fast._commands.notifications.changes import TICKS_PER_SECOND
@@ -38,14 +37,21 @@ POSTPONED_MAX: Final = 10  # checks in a row that may wait for the memory of evi
 WARN_AGAIN_SECONDS: Final = 600.0
 
 
+class MemoryOwner(Protocol):
+    """The service, which has the clients and reports readiness."""
+
+    def evict_clients(self) -> bool: ...
+    def full_changed(self) -> None: ...
+
+
 class Memory:
     """Measures memory periodically, and refuses writes or evicts keys. Loop thread only."""
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, evictor: Evictor,
-        versions: Versions, system: System,
+        versions: Versions, system: System, owner: MemoryOwner,
     ) -> None:  # fmt: skip
-        self._system = system
+        self._system, self._owner = system, owner
         self._host = host
         self._loop = loop
         self._settings = settings
@@ -61,8 +67,6 @@ class Memory:
         self._cost_seconds = 0.0  # of one measurement
         self._warned_at: dict[str, float] = {}
         self._postponed = 0
-        self.evict_clients: Callable[[], bool] = lambda: False  # see `ClientMemory.enforce`
-        self.on_full_changed: Callable[[], None] = lambda: None
         self.uses: Uses | None = None
         self.used_bytes = 0  # at the last measurement
         self.fill = MemoryStatus()
@@ -87,7 +91,7 @@ class Memory:
         limit, share = self._settings.memory_bytes_max, 0.0
         if limit or self._settings.clients_bytes_max:
             began = self._system.cpu_seconds()
-            if self.evict_clients() and self._postponed < POSTPONED_MAX:
+            if self._owner.evict_clients() and self._postponed < POSTPONED_MAX:
                 self._postponed += 1  # no key should go for memory that is about to be free
                 self._check_in(POLL_SECONDS_NEAR)
                 return
@@ -126,7 +130,7 @@ class Memory:
         self.fill = MemoryStatus(is_full, round(1000 * share) if evicts else 0)
         if is_full != was_full:
             self._versions.announce()
-            self.on_full_changed()
+            self._owner.full_changed()
         others = {} if self._leads else self._versions.peers.fills()
         leader, _ = others.get(self._leader, (MemoryStatus(), 0.0))
         self._host.command_gate.is_full = is_full or leader.is_full

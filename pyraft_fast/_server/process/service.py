@@ -76,7 +76,6 @@ class NodeService:
         self.waits = shard.rows.waits = Waits(loop, front)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
-        shard.memory.evict_clients = front.memory.enforce
         front.watching = ClientWatches(front, shard)
         stranger = partial(refuse_stranger, settings)
         front.permissions = Permissions(front, self.startup_access, shard.applier, stranger)
@@ -209,6 +208,12 @@ class NodeService:
 
     def resume(self) -> None:
         self.front.resume()
+
+    def evict_clients(self) -> bool:
+        return self.front.memory.enforce()
+
+    def full_changed(self) -> None:
+        self.readiness.report()
 
     def halt(self) -> None:
         self.front.halt("the node's data differ from the others'")

@@ -47,7 +47,6 @@ class Readiness:
         self._reported: tuple[bool, bool] | None = None
         self._will_recheck = False
         self._holds_vote = False  # see "a restarted node" in `_raft.leases`
-        shard.memory.on_full_changed = self.report
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""

@@ -40,7 +40,7 @@ from pyraft_fast._server.host import Host, log_line
 from pyraft_fast._server.link.link import Link, Spawn
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.memory.expiry import Expiry
-from pyraft_fast._server.memory.limit import Memory
+from pyraft_fast._server.memory.limit import Memory, MemoryOwner
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.repair.repair import Repair
@@ -63,7 +63,7 @@ from pyraft_fast.errors import RaftException, Uncertain
 logger = logging.getLogger(__name__)
 
 
-class ShardOwner(AvailabilityOwner, Protocol):
+class ShardOwner(AvailabilityOwner, MemoryOwner, Protocol):
     """The service, as its shard sees it."""
 
     def open(self) -> None: ...
@@ -111,7 +111,7 @@ class Shard:
         stopwatch, holder = self.rows.stopwatch, self.guard.holder
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
-        self.memory = Memory(host, loop, settings, evictor, versions, system)
+        self.memory = Memory(host, loop, settings, evictor, versions, system, owner)
         self.applier = Applier(
             host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
             self.guard.track, versions.foreign, lambda: versions.has_others, system,
@@ -207,6 +207,7 @@ class Shard:
         self.read_queue.reset_stats()
         self.rows.reset_stats()
         self.rows.failures.clear()
+        self.stage.times.clear()
         self.proposer.refused.reset()
         self.proposer.commits.reset()
         self.events.callbacks.failures = 0

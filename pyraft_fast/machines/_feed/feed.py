@@ -102,7 +102,7 @@ class Feed:
     def __init__(self, transaction: MachineTransaction) -> None:
         self._transaction = transaction  # reports changes once there is a reader
         self._store = transaction.store
-        self.cluster: Callable[[], int] = lambda: transaction.cluster()
+        self.cluster: Callable[[], int] = transaction.cluster
         self.make_future: Callable[[Any], Future] = Future  # a test cluster has its own kind
         self.listener: FeedListener | None = None
         self.has_ended = False  # the node has stopped

@@ -71,8 +71,9 @@ class MachineTransaction:
     """
 
     def __init__(
-        self, store: Store, on_level: Callable[[int], None], in_direct_read: Callable[[], bool]
-    ) -> None:
+        self, store: Store, on_level: Callable[[int], None], in_direct_read: Callable[[], bool],
+        cluster: Callable[[], int],
+    ) -> None:  # fmt: skip
         self.store = store  # database 0 of the node
         self.databases = store.databases
         self.notes = store.tracker
@@ -100,7 +101,7 @@ class MachineTransaction:
         self.savepoint: Any = None  # while an inner call runs
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
-        self.cluster: Callable[[], int] = int  # the id of the node's cluster, once it is known
+        self.cluster = cluster  # the id of the node's cluster, or 0 until it is known
         self.in_direct_read = in_direct_read  # whether it runs in its caller's thread
         self.refuse_nested, self.unreadable = _refuse_nested, _unreadable
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
@@ -200,7 +200,10 @@ def _names_in(described: Type) -> set[str]:
 class Lineage:
     """All versions of one machine on one node."""
 
-    def __init__(self, transaction: MachineTransaction, machines: list[Machine]) -> None:
+    def __init__(
+        self, transaction: MachineTransaction, machines: list[Machine],
+        awaited_by: Callable[[Lineage], str],
+    ) -> None:  # fmt: skip
         self.transaction = transaction
         self.releases = {release.version: release for release in map(Release, machines)}
         self.newest = self.releases[max(self.releases)]
@@ -209,7 +212,7 @@ class Lineage:
         self.conflict = ""  # why this program cannot use the state; see `examine`
         self._catalog = transaction.databases.enter(MACHINES).data
         self._fields = transaction.databases.enter(self.name).data
-        self.awaited: Callable[[], str] = str  # a machine whose migration may fill this new one
+        self.awaited = partial(awaited_by, self)  # a machine whose migration may fill this new one
         self.migration: Any = None  # that this node has prepared as the leader
         self.last_step: list[Any] = []  # that took effect, with its arguments
         self._stored: bytes | None = None
