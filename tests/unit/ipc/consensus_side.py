@@ -303,7 +303,7 @@ class Half(ConsensusNode):
         self._publisher = publisher
         self._parent = parent
         self._applied = None
-        self._control = None
+        self._control = self._call_watch = None
         self.identity = Identity(7, ME, "", OWN)
         self._settings: Any = SimpleNamespace(nid=ME, folder="/nowhere")
         self._system = OS
