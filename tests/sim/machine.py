@@ -383,9 +383,14 @@ class Machine:
         process.soon(self._begin)
 
     def _unhandled(self, error: BaseException) -> None:
-        """Pass an injected error on to the node, as its loop would. Any other ends the run."""
+        """Pass an injected error on to the node, as its loop would. Any other ends the run.
+
+        A node that is stopping for one may also trip over what it left, such as a waiter that is in
+        half of its queues.
+        """
         is_injected = self.has_failing_calls and isinstance(error, OSError | StorageError)
-        if not (is_injected or (self.was_surprised and isinstance(error, MemoryError))):
+        is_surprise = self.was_surprised and (isinstance(error, MemoryError) or bool(self.fatal))
+        if not (is_injected or is_surprise):
             self.world.broken(error)
             return
         trace = error.__traceback__

@@ -11,7 +11,7 @@ from pyraft_fast.future import Future
 from tests.sim import surprises
 from tests.sim.disk import OPERATIONS, PHASES, READS, Trap
 from tests.sim.network import Way
-from tests.sim.programs import PROGRAMS
+from tests.sim.programs import PROGRAMS, is_misdeclared
 
 if TYPE_CHECKING:
     from tests.sim.machine import Machine
@@ -287,7 +287,12 @@ class Nemesis:
         machine = self.random.choice(self.operator.machines())
         if len(self.operator.machines()) < 3 or not self.operator.is_settled():
             return False
-        machine.program = self.random.choice(PROGRAMS)
+        program = self.random.choice(PROGRAMS)
+        if is_misdeclared(
+            {program, *(m.program for m in self.operator.machines() if m != machine)}
+        ):
+            return False
+        machine.program = program
         machine.log_event("gets program %d", machine.program)
         if self.random.random() < 0.7:
             machine.shut_down()

@@ -43,6 +43,11 @@ PROGRAMS = range(len(HANDLERS))
 WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers
 
 
+def is_misdeclared(programs: set[int]) -> bool:
+    """Whether `second` vouches for `changed` as its version 1, and no node can contradict it."""
+    return programs == {1, 2}
+
+
 def worker_of(program: int) -> Any:
     """Return the worker with the command tables of one version."""
     if program not in WORKERS:

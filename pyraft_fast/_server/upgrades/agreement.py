@@ -108,9 +108,14 @@ def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | L
     """The newest version of one command that all nodes can run, or the nodes that are in the way.
 
     `offers` is by node; if versions have the same number, node `first` breaks the tie.
+
+    A stated version matches any code with its number. It must not make two handlers that differ
+    look alike, so where a handler without one has that number, its fingerprint decides.
     """
     order = sorted(offers, key=lambda nid: (nid != first, nid))
     known = [meaning for nid in order for meaning in offers[nid]]
+    unstated = {meaning.version for meaning in known if not meaning.stated}
+    known = [meaning for meaning in known if not (meaning.stated and meaning.version in unstated)]
     for candidate in sorted(known, key=lambda meaning: -meaning.version):
         if all(can(offer, candidate) for offer in offers.values()):
             return candidate

@@ -89,6 +89,14 @@ def test_common_prefers_the_newest_version() -> None:
     assert common({"a": (SECOND, FIRST), "b": (FIRST, SECOND)}, "b") == SECOND
 
 
+def test_a_stated_version_does_not_make_different_handlers_alike() -> None:
+    known = programs(a={"price": (SECOND, FIRST)}, b={"price": (OLD,)}, c={"price": (NEW,)})
+    for now in ({}, {"price": OLD}, {"price": FIRST}):
+        assert agree(now, known, (), "a") == {"price": ("c",)}
+    del known["c"]
+    assert agree({}, known, (), "a") == {"price": OLD}
+
+
 @given(KNOWN, st.none() | st.integers(-(2**60), 2**60))
 def test_notes_come_back_as_they_were(
     offers: dict[str, dict[str, tuple[Meaning, ...]]], shift_ms: int | None
