@@ -188,9 +188,17 @@ class Release:
                 self.schema, self.labels, method.since, method.least, describe(method.answer.codec),
                 [describe(form.codec) for form in method.forms],
                 *filter(None, [form.traits.stated for form in (*method.forms, method.answer)]),
+                *_confusable(method),
             ]
             for name, method in self.methods.items()
         }  # fmt: skip
+
+
+def _confusable(method: Method) -> list[str]:
+    """The parameters that could change places without changing the types, as in `pay(by, to)`."""
+    types = [describe(parameter.form.codec) for parameter in method.parameters]
+    pairs = zip(method.parameters, types, strict=True)
+    return [parameter.name for parameter, described in pairs if types.count(described) > 1]
 
 
 def _names_in(described: Type) -> set[str]:

@@ -431,3 +431,14 @@ def test_parameters_cannot_change_places_while_a_timer_waits() -> None:
         cluster.upgrade(first)
         cluster.pass_time(6)
         cluster.upgrade(swapped)
+
+
+def test_a_leader_returns_a_call_whose_parameters_have_changed_places() -> None:
+    """The stage runs another node's call only if both have the same code for it."""
+
+    def code(parameters: str) -> int:
+        kind = desk(f"{PROGRAM}    @write\n    def pay(self, {parameters}) -> None: ...")
+        return Bench(kind).versions.executor.codes["desk.pay"]
+
+    assert code("by: str, to: str, cents: int") != code("to: str, by: str, cents: int")
+    assert code("by: str, to: str, cents: int") == code("by: str, to: str, amount: int")
