@@ -94,4 +94,4 @@ def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
         yield from (f"  WARNING: {line}" for line in forecast["warnings"])
         yield from (f"  REFUSED: {line}" for line in forecast["refused"])
         if not any(forecast.values()):
-            yield "  nothing changes"
+            yield "  the data need no migration"

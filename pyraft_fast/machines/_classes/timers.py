@@ -194,6 +194,18 @@ class TimerTable(StoredDict):
                 _refuse_renamed(method.name, record)
         return values
 
+    def checked(self, timer: Timer) -> Timer:
+        """A converter's result. Raises CommandError if its write would fail or misread it."""
+        words = decode(encode(timer.arguments)) if timer.command in self._writes else []
+        values = self._arguments(timer.command, words) if words else []
+        for word, value in zip(words, values, strict=True):
+            if type(word) is str and type(value) in (int, float):  # such as "20" * 100
+                raise CommandError(
+                    f"{timer.command} takes a number, not the text {word[:40]!r}; the arguments "
+                    "of a timer are plain data, in which a Decimal is text"
+                )
+        return timer
+
     # For the leader
 
     def fire(self, machine: Any, key: str, due_ms: int, error: str, command: str) -> bool:

@@ -17,6 +17,7 @@ from collections import abc, deque
 from collections.abc import Callable, Iterator
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from enum import Enum
 from typing import Any, Final
 from uuid import UUID
 
@@ -25,7 +26,7 @@ from msgspec import UNSET, ValidationError
 from msgspec import inspect as kinds
 
 from pyraft_fast._native._records import values_in_order
-from pyraft_fast.machines._values import leaves, models
+from pyraft_fast.machines._values import leaves, models, records
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 from pyraft_fast.machines._values.plain import (
     decode,
@@ -48,6 +49,7 @@ CLASSES: Final = {
     kinds.TimeType: time, kinds.TimeDeltaType: timedelta, kinds.DecimalType: Decimal,
     kinds.UUIDType: UUID,
 }  # fmt: skip
+DECIMAL: Final = re.compile(r"-?([0-9]+(\.[0-9]+)?(E[+-][0-9]{1,9})?|Infinity)")  # as `str` has it
 # Where None is the key "null", these strings get one more backslash.
 NULL_LIKE: Final = re.compile(r"\\*null")
 
@@ -217,6 +219,10 @@ class Scalar(Codec):
             data = leaves.without_zeros(value) if purpose.is_key else value
         elif kind is str or kind is int:
             is_own = is_own or value in self._members
+        elif kind is time:
+            leaves.check_time(value)
+        elif not is_own and isinstance(value, Enum):
+            data = leaves.own_member(value, self._classes)
         if purpose.is_strict and not is_own:
             self.lift(decode(encode(data)), purpose)
         return plain(data) if purpose.is_local else data
@@ -238,6 +244,12 @@ class Scalar(Codec):
                 return leaves.lift_zoned(data)
             if purpose.is_answer and bytes in self._classes:  # it came over a connection
                 return data.encode("utf-8", "surrogateescape")
+            if Decimal in self._classes and not purpose.is_text:
+                # In `Decimal | float`, msgspec would make a float of "19.90". But a connection
+                # turns an `int` into text too.
+                is_int = not purpose.is_stored and int in self._classes
+                if DECIMAL.fullmatch(data) and not (is_int and data.lstrip("-").isdigit()):
+                    return Decimal(data)
         if purpose.is_stored:
             return (self._decode_strictly if purpose.is_strict else self._decode)(encode(data))
         return msgspec.convert(data, self.hint, strict=False)
@@ -507,7 +519,29 @@ class RecordCodec(Codec):
         if not purpose.is_answer and self.cls in type(value).__mro__:
             name, base = type(value).__name__, self.cls.__name__
             raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
+        is_named = isinstance(value, dict) or models.is_record(type(value))
+        if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
+            value = self._lower_by_name(value, purpose)
         return Codec.lower_other(self, value, purpose)
+
+    def _lower_by_name(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
+        """The fields of a dict or of another class, such as an earlier version of this one."""
+        given, lacking = records.fields_in(value), []
+        unused = {*given} - {*self.tag, TAG}
+        for slot in self._slots:
+            names = unused & {slot.stored_name, slot.shown_name}
+            lacking += [] if names else [slot.name]
+            unused -= names
+            try:
+                given |= {name: slot.codec.lower(given[name], purpose) for name in names}
+            except ValidationError as error:
+                raise inside(error, f".{slot.shown_name}") from None
+        if unused and lacking and not isinstance(value, dict):
+            raise TypeError(
+                f"this {type(value).__name__} has {min(unused)!r}, where the declared "
+                f"{self.cls.__name__} has {lacking[0]!r}: make one of the declared class from it"
+            )
+        return given
 
     def lower_fields(self, value: Any, purpose: Purpose) -> Any:
         """The same for a value that has the right class."""

@@ -1,9 +1,11 @@
-"""The forms of times and decimals that msgspec alone would not bring back unchanged."""
+"""The forms of times, decimals and enums that msgspec alone would not bring back unchanged."""
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from collections.abc import Iterable
+from datetime import datetime, time, timezone
 from decimal import Decimal
+from enum import Enum
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -29,6 +31,22 @@ def lift_zoned(text: str) -> datetime:
         return datetime.fromisoformat(clock).replace(tzinfo=ZoneInfo(key), fold=int(fold))
     except (ValueError, LookupError, OSError):
         raise msgspec.ValidationError(f"{text!r:.100} is not a time in a known time zone") from None
+
+
+def check_time(value: time) -> None:
+    """Refuse a time of day in a zone such as Europe/Paris, whose offset depends on the date."""
+    if value.tzinfo is not None and value.utcoffset() is None:
+        raise TypeError(f"{value!r} would come back without its zone: store that in its own field")
+
+
+def own_member(value: Enum, classes: Iterable[Any]) -> Enum:
+    """What a member of another enum means. Its name counts first, as `auto()` may renumber it."""
+    for member in (m for cls in classes if issubclass(cls, Enum) for m in cls.__members__.values()):
+        if value.name in type(member).__members__:
+            return type(member)[value.name]
+        if member.value == value.value and member.name in type(value).__members__:
+            raise TypeError(f"{value!r} would come back as {member!r}")
+    return value
 
 
 def without_zeros(value: Decimal) -> Decimal:

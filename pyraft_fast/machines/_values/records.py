@@ -103,6 +103,17 @@ def slots_of(cls: Any) -> Iterator[RecordField]:
         yield from map(_dataclass_slot, dataclasses.fields(cls))
 
 
+def fields_in(value: Any) -> dict[Any, Any]:
+    """The fields of a record or a dict, by the names that msgspec would write."""
+    if isinstance(value, dict) or models.is_model(type(value)):
+        return dict(value)
+    found = {
+        field.stored_name: getattr(value, field.name, msgspec.UNSET)
+        for field in slots_of(type(value))
+    }
+    return {name: item for name, item in found.items() if item is not msgspec.UNSET}
+
+
 def _dataclass_slot(field: dataclasses.Field[Any]) -> RecordField:
     default: Any = field.default
     if models.is_pydantic(default) and hasattr(default, "is_required"):  # its `Field(...)`

@@ -253,7 +253,18 @@ class ValueType:
             return stored
         purpose = noting()
         value = self.fetch(stored, purpose)
-        return encode(self.root.lower(value, ENCODE)) if purpose.lacks_default else stored
+        if not purpose.lacks_default:
+            return stored
+        completed = encode(self.root.lower(value, ENCODE))
+        return completed if self.can_fetch(completed) else stored
+
+    def can_fetch(self, stored: Any) -> bool:
+        """False if a default does not fit its own field, as in `phone: str = None`."""
+        try:
+            self.fetch(stored, noting())
+        except msgspec.ValidationError:
+            return False
+        return True
 
 
 def _check_missing(where: str, traits: Traits) -> None:

@@ -28,7 +28,8 @@ def _completed(form: ValueType, stored: bytes) -> Any:
         return stored
     value, unknown = form.fetch(stored), UnknownFields()
     unknown.note(None, form, decode(stored), value)
-    return unknown.restored(None, form, encode(form.root.lower(value, ENCODE)), value)
+    completed = unknown.restored(None, form, encode(form.root.lower(value, ENCODE)), value)
+    return completed if form.can_fetch(completed) else stored
 
 
 def fills(release: Release, field: str) -> Iterator[tuple[int, str, list[Any]]]:

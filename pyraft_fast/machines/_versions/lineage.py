@@ -35,9 +35,12 @@ from pyraft_fast.machines._versions.schema import (
     labels,
     labels_of,
     losses,
+    numeric_meaning,
     record_fields,
     relabelings,
+    reuses,
     schema_of,
+    withdrawn,
 )
 
 FORMER_MAX: Final = 32  # releases to which a program can go back
@@ -117,7 +120,8 @@ class Release:
                 places = {one.name: f"argument {at}" for at, one in enumerate(method.parameters, 1)}
                 found[name] = {"": places}
                 for at, form in enumerate(method.forms, 1):
-                    found[name] |= labels(form.codec, f", in argument {at},")
+                    place, meaning = f", in argument {at},", numeric_meaning(form.codec)
+                    found[name] |= ({place: meaning} if meaning else {}) | labels(form.codec, place)
         return found
 
     @cached_property
@@ -143,7 +147,14 @@ class Release:
             ]
         else:
             found = losses(field, stored.schema[field], self.schema.get(field), may_grow)
-        return found or relabelings(field, stored.labels.get(field, {}), self.labels.get(field, {}))
+        own = self.labels.get(field, {})
+        found = found or relabelings(field, stored.labels.get(field, {}), own)
+        return found or reuses(field, stored.withdrawn.get(field, {}), own)
+
+    def timer_losses(self, command: str, stored: catalog.CatalogEntry) -> list[str]:
+        """Why this class would misread the arguments of the timers that wait for a write."""
+        old, new = stored.calls.get(command, {}), self.calls.get(command, {})
+        return relabelings(f"a timer for {command}", old, new)
 
     def evolution(self, field: str, stored: catalog.CatalogEntry) -> Evolution:
         """How this class has changed a field that an entry describes, or has removed."""
@@ -291,7 +302,7 @@ class Lineage:
             found["former"] = [at for at in former if at < 0] if self._retyped(release) else former
         if self.transaction.store.level >= rules.REMOVED_FIELDS:
             found["removed"], found["calls"] = self._removed(release), release.calls
-            found["secrets"] = release.secrets
+            found["secrets"], found["withdrawn"] = release.secrets, self._withdrawn(release)
         return found
 
     def _removed(self, release: Release) -> Schema:
@@ -308,6 +319,17 @@ class Lineage:
             for path, described in removed.items()
             if path not in gone and re.split(r"[.[]", path)[0] not in replaced
         }
+
+    def _withdrawn(self, release: Release) -> dict[str, Labels]:
+        """The enum members that stored values may have, though this class lacks them."""
+        entry, shape = self._entry, release.shape
+        replaced = [*shape.steps, *shape.drops] if release.version != entry.version else []
+        found = {
+            name: withdrawn([entry.withdrawn.get(name, {}), entry.labels.get(name, {})], own)
+            for name, own in release.labels.items()
+            if name in entry.schema and name not in replaced and self.holds(name, entry.schema)
+        }
+        return {name: lost for name, lost in found.items() if lost}
 
     def _retyped(self, release: Release) -> set[str]:
         """The empty fields to which a class gives a type that does not include their old one."""
@@ -428,8 +450,8 @@ class Lineage:
             found += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():
                 found += release.evolution(name, entry).losses
-        for name, recorded in entry.calls.items():
-            changes = relabelings(f"a timer for {name}", recorded, release.calls.get(name, {}))
+        for name in entry.calls:
+            changes = release.timer_losses(name, entry)
             tables = [release.tables[field] for field in release.shape.timers] if changes else []
             found += changes if any(name in commands_in(table) for table in tables) else []
         retyped = self._retyped(release)

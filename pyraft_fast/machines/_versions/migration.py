@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import wraps
 from typing import Any, Final
 
 from pyraft_fast._commands.state.databases import Databases
@@ -10,8 +11,8 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
-from pyraft_fast.machines._classes.shape import VERSION
-from pyraft_fast.machines._classes.timers import commands_in
+from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
+from pyraft_fast.machines._classes.timers import TimerTable, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted
@@ -22,6 +23,7 @@ from pyraft_fast.machines._versions.schema import (
     losses,
     record_fields,
     relabelings,
+    reuses,
     stored_type,
 )
 
@@ -48,6 +50,16 @@ def _is_replaced(view: StoreView, name: str) -> bool:
     return name in view.set_names or (name in view.changes and name not in view.held)
 
 
+def _checked(release: Release, field: str) -> FieldMigration:
+    """The step for a field. A converter of timers must return calls that their writes accept."""
+    step, table = release.shape.steps[field], release.tables.get(field)
+    if not isinstance(table, TimerTable):
+        return step
+    return step._replace(
+        function=wraps(step.function)(lambda old: table.checked(step.function(old)))
+    )
+
+
 class Migration:
     """The step from the stored version to `release`. Failures raise CommandError.
 
@@ -59,7 +71,7 @@ class Migration:
     ) -> None:
         self._lineage = lineage
         self._transaction = lineage.transaction
-        self._steps = release.shape.steps
+        self._steps = {name: _checked(release, name) for name in release.shape.steps}
         self._drops = release.shape.drops
         self._stored = lineage.described if stored is None else stored
         self._schema = self._stored.schema
@@ -138,11 +150,17 @@ class Migration:
             names |= {path: label for path, label in self.release.labels.get(name, {}).items()
                       if path.startswith(".keys()") and name in self.converting}  # fmt: skip
             found = losses(step.source, self._schema[step.source], taken)
-            wanted = record_fields(step.source, self.release.schema.get(name, {}))
-            unseen = wanted & self._stored.removed.keys() - record_fields(step.source, taken)
-            found += [f"{path} is stored, but its parameter's type lacks it" for path in unseen]
+            for path in sorted(self._stored.removed.keys() - record_fields(step.source, taken)):
+                inner = path.removeprefix(step.source)
+                if inner.startswith((".", "[")) and name + inner not in self.release.dropped:
+                    found.append(
+                        f"{path} is stored, but its parameter's type lacks it; declare it there, "
+                        f"or delete it with drops=[{name + inner!r}]"
+                    )
             old = self._stored.labels.get(step.source, {})
-            for loss in found or relabelings(step.source, old, names):
+            found = found or relabelings(step.source, old, names)
+            lost = self._stored.withdrawn.get(step.source, {})
+            for loss in found or reuses(step.source, lost, names):
                 raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
 
     def _check_drops(self) -> None:
@@ -156,10 +174,15 @@ class Migration:
                     f"Write drops=[{min(old - new)!r}] instead"
                 )
 
-    def _remedy(self, name: str) -> str:
+    def _remedy(self, name: str, loss: str) -> str:
         """Advice for a field whose data the new class cannot read."""
         if name not in self.release.schema:
             return f"carry it over with @converts, or delete all of it with drops=[{name!r}]"
+        if loss.startswith(f"{name}.keys()") and name in self.release.tables:
+            return (
+                f"keep {name} as it was, fill a dict with another name from it in `migrate`, and "
+                f"delete the old one with drops=[{name!r}]"
+            )
         is_table, name = name in self.release.tables, self.release.shape.attribute(name)
         how = f"call self.{name}.clear()" if is_table else f"set self.{name}"
         return (
@@ -249,7 +272,7 @@ class Migration:
                     is_replaced = _is_replaced(fields, name)
                 if not is_replaced:
                     raise CommandError(
-                        loss if "Stored(" in loss else f"{loss}; {self._remedy(name)}"
+                        loss if "Stored(" in loss else f"{loss}; {self._remedy(name, loss)}"
                     )
 
     def _check_timers(self) -> None:
@@ -259,12 +282,16 @@ class Migration:
         for field in sorted(shape.timers.keys() - {*self._steps, *self._drops}):
             table = self.release.tables[field]
             waiting = commands_in(table, {*table.set_names, *table.changes})
+            converting = f"change them with @converts({shape.attribute(field)!r})"
+            for command in sorted(waiting.keys() & kept):
+                for loss in self.release.timer_losses(command, self._stored):
+                    raise CommandError(f"{loss}; {converting}")
             for command in sorted(waiting.keys() - kept):
                 advice = f"mark it since={self.source} if its arguments mean the same"
                 raise CommandError(
                     f"{waiting[command]:,} of the timers in {table.title} wait for {command!r} of "
                     f"version {self.source}; {advice if command in shape.methods else 'keep it'}, "
-                    f"or change them with @converts({shape.attribute(field)!r})"
+                    f"or {converting}"
                 )
 
     def compute(self, items_max: int) -> dict[str, Any]:

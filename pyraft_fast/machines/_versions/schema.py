@@ -145,6 +145,34 @@ def relabelings(where: str, old: Labels, new: Labels) -> list[str]:
     ]
 
 
+def withdrawn(old: list[Labels], new: Labels) -> Labels:
+    """The numbered members that the enums in `new` have lost. The data may still hold them."""
+    found: Labels = {}
+    for path, names in (pair for labels in old for pair in labels.items() if pair[0] in new):
+        for name, stored in names.items():
+            if stored.lstrip("-").isdigit() and stored not in new[path].values():
+                found.setdefault(path, {})[name] = stored
+    return found
+
+
+def reuses(where: str, lost: Labels, new: Labels) -> list[str]:
+    """The numbers of withdrawn members that would stand for others."""
+    return [
+        f"{where}{path} may hold {name} as {stored}, from a release that was rolled back"
+        for path, names in lost.items()
+        for name, stored in names.items()
+        if stored in new.get(path, {}).values() and new[path].get(name) != stored
+    ]
+
+
+def numeric_meaning(codec: Codec) -> dict[str, str]:
+    """A label for how an argument reads 24, which msgspec would also take for a time in 1970."""
+    if isinstance(codec, Scalar) and codec.allows(kinds.IntType, kinds.FloatType):
+        return {"its value": "a number"}
+    is_time = isinstance(codec, Scalar) and codec.allows(kinds.DateTimeType, kinds.TimeDeltaType)
+    return {"its value": "a time"} if is_time else {}
+
+
 def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) -> Iterator[str]:
     """Why values stored as `old` cannot be used as `new`.
 

@@ -1,0 +1,173 @@
+"""A stored value or a waiting timer keeps its meaning in a later release, or that is refused."""
+
+import re
+from dataclasses import dataclass, replace
+from datetime import datetime, time, timezone
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from pyraft_fast import Timer, Timers, converts, read, write
+from pyraft_fast.errors import CommandError
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import account, release
+
+FIRST = Enum("FIRST", "BOOKED")
+OLD = Enum("OLD", "BOOKED CANCELLED")
+NEW = Enum("NEW", "BOOKED PAID CANCELLED")
+
+
+def typed(function, **annotations):
+    function.__annotations__ = annotations
+    return function
+
+
+def holding(kind, value) -> Bench:
+    bench = Bench(machine({"t": dict[str, kind]})).migrate()
+    bench(lambda m: m.t.update(a=value))
+    return bench
+
+
+def converting(before: Bench, old, new, function, **options) -> Bench:
+    body = {"step": converts("t")(typed(function, value=old))}
+    return release(before, {"t": dict[str, new]}, body, **options).migrate()
+
+
+def test_a_member_of_an_earlier_enum_is_stored_by_its_name() -> None:
+    old, new = account(("state", OLD)), account(("state", NEW))
+    before = holding(list[old], [old(1, OLD.CANCELLED)])
+    after = converting(before, list[old], list[new], lambda value: value)
+    assert after(lambda m: m.t["a"]) == [new(1, NEW.CANCELLED)]
+
+
+def test_a_member_that_another_enum_lacks_is_refused_unless_it_was_renamed() -> None:
+    with pytest.raises(CommandError, match=r"PAID.* would come back as .*CANCELLED"):
+        holding(OLD, NEW.PAID)
+    renamed = Enum("Renamed", "BOOKED CANCELED")
+    assert holding(renamed, OLD.CANCELLED)(lambda m: m.t["a"]) is renamed.CANCELED
+
+
+def test_a_record_of_another_class_must_not_lose_a_renamed_field() -> None:
+    phone, mobile = account(("phone", str, "")), account(("mobile", str, ""))
+    with pytest.raises(CommandError, match=r"has 'phone', where the declared Account has 'mobile'"):
+        holding(mobile, phone(1, "555"))
+    assert holding(mobile, account()(1))(lambda m: m.t["a"]) == mobile(1)
+
+
+def test_a_converter_must_take_or_drop_the_data_of_a_removed_field() -> None:
+    short, long = account(), account(("allergy", str, ""))
+    before = Bench(machine({"t": dict[str, short]}), before=holding(long, long(1, "latex")))
+    with pytest.raises(CommandError, match="declare it there") as refusal:
+        converting(before.migrate(), short, short, lambda value: value)
+    assert (
+        converting(before, long, long, lambda value: value)(lambda m: m.t["a"].allergy) == "latex"
+    )
+    drops = re.findall(r"drops=\['(.*?)'\]", str(refusal.value))
+    after = converting(before, short, short, lambda value: value, drops=drops)
+    assert after(lambda m: m.t["a"]) == short(1)
+
+
+def test_the_number_of_a_member_that_was_rolled_back_is_not_reused() -> None:
+    def deployed(kind, before):
+        return Bench(machine({"t": dict[str, kind]}), before=before).migrate()
+
+    second = deployed(OLD, holding(FIRST, FIRST.BOOKED))
+    second(lambda m: m.t.update(a=OLD.CANCELLED))
+    first = deployed(FIRST, second)
+    with pytest.raises(CommandError, match="may hold CANCELLED as 2"):
+        deployed(NEW, first)
+    advised = Enum("Advised", "BOOKED CANCELLED PAID")
+    assert deployed(advised, first)(lambda m: m.t["a"]) is advised.CANCELLED
+
+
+def test_the_advice_for_other_keys_keeps_the_data() -> None:
+    def migrate(self, version):
+        self.by_name.update({str(key): value for key, value in self.t.items()})
+
+    before = Bench(machine({"t": dict[int, int]})).migrate()
+    before(lambda m: m.t.update({1: 2}))
+    with pytest.raises(CommandError, match=r"fill a dict with another name .* drops=\['t'\]"):
+        release(before, {"t": dict[str, int]}).migrate()
+    fields = {"t": dict[int, int], "by_name": dict[str, int]}
+    after = release(before, fields, {"migrate": migrate}, drops=["t"]).migrate()
+    assert after(lambda m: (dict(m.t), dict(m.by_name))) == ({}, {"1": 2})
+
+
+def test_a_default_that_does_not_fit_its_field_is_never_stored() -> None:
+    def version(*fields):
+        get = read(typed(lambda self: self.t["a"].cents, **{"return": int}))
+        put = write(lambda self: self.t.update(a={"cents": 7}))
+        return machine({"t": dict[str, account(*fields)]}, {"get": get, "put": put})
+
+    with Cluster(first := version(), nodes=1) as cluster:
+        cluster[first].put()
+        for default in (None, ""):
+            cluster.upgrade(kind := version(("phone", str, default)))
+            assert cluster[kind].get() == 7
+
+
+@dataclass
+class Fee:
+    amount: Decimal | float | int
+
+
+@pytest.mark.parametrize("amount", [Decimal("19.90"), Decimal("1E+3"), Decimal(2**70), 19.9, 3])
+def test_a_decimal_in_a_union_with_numbers_stays_a_decimal(amount: Any) -> None:
+    assert repr(holding(Fee, Fee(amount))(lambda m: m.t["a"].amount)) == repr(amount)
+
+
+def test_a_time_of_day_keeps_an_offset_and_is_refused_with_a_named_zone() -> None:
+    fixed = time(9, tzinfo=timezone.utc)
+    assert holding(time, fixed)(lambda m: m.t["a"]) == fixed
+    with pytest.raises(CommandError, match="would come back without its zone"):
+        holding(time, time(9, tzinfo=ZoneInfo("Europe/Berlin")))
+
+
+def timed(kind, body=(), since=0, **options):
+    """A machine whose timer takes one argument of this type, and notes what arrives."""
+
+    def plan(self, value):
+        self.timers.after(100).fire(value)
+
+    def fire(self, value):
+        self.seen.append(repr(value))
+
+    methods = {
+        "plan": write(typed(plan, value=kind)),
+        "fire": (write(since=since) if since else write)(typed(fire, value=kind)),
+        "get": read(typed(lambda self: self.seen, **{"return": list[str]})),
+    }
+    return machine({"seen": list[str], "timers": Timers}, methods | dict(body), **options)
+
+
+@pytest.mark.parametrize("is_migration", [False, True])
+@pytest.mark.parametrize(
+    ("old", "value", "new", "message"),
+    [(OLD, OLD.CANCELLED, NEW, "CANCELLED stored as 2"), (int, 24, datetime, "stored as a number")],
+)
+def test_a_waiting_timer_is_never_misread(old, value, new, message, is_migration) -> None:
+    with Cluster(first := timed(old), nodes=1) as cluster:
+        cluster[first].plan(value)
+        options = {"since": 1, "version": 2, "earlier": [first]} if is_migration else {}
+        with pytest.raises(CommandError, match=message):
+            cluster.upgrade(timed(new, **options))
+
+
+def test_a_converter_of_timers_cannot_pass_text_for_a_number() -> None:
+    def converted(times_100):
+        def step(old: Timer) -> Timer:
+            return replace(old, arguments=[times_100(old.arguments[0])])
+
+        return timed(int, {"step": converts("timers")(step)}, version=2, earlier=[first])
+
+    with Cluster(first := timed(Decimal), nodes=1) as cluster:
+        cluster[first].plan(Decimal(20))
+        with pytest.raises(CommandError, match="a Decimal is text"):
+            cluster.upgrade(converted(lambda price: price * 100))
+        cluster.upgrade(second := converted(lambda price: int(Decimal(price) * 100)))
+        cluster.pass_time(101)
+        assert cluster[second].get() == ["2000"]
