@@ -57,7 +57,8 @@ def lock_folder(
             if time.monotonic() >= deadline:
                 holder = os.pread(fd, 32, 0).decode("ascii", "replace").strip()
                 os.close(fd)
-                who = f"process {holder}" if holder.isdigit() else "another process"
+                is_known = holder.isdigit() and _exists(int(holder))  # a child may outlive it
+                who = f"process {holder}" if is_known else f"another process (see `fuser {path}`)"
                 raise StartError(
                     f"folder {folder} is in use by node {nid} in {who}; {advice}"
                 ) from None
@@ -121,3 +122,11 @@ def leads_to(path: str, fd: int) -> bool:
         return os.path.samestat(os.stat(path), os.fstat(fd))
     except (FileNotFoundError, NotADirectoryError):
         return False
+
+
+def _exists(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except (OSError, OverflowError) as error:
+        return isinstance(error, PermissionError)
+    return True

@@ -387,6 +387,7 @@ def _last_contact(info: NodeInfo) -> list[tuple[str, int]]:
 def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     lines = [(f"raft_{shown}", info.get(name, "")) for shown, name in _RAFT_LINES.items()]
     lines.append(("raft_ready", int(info.get("unready") == "")))
+    lines.append(("raft_unready", info.get("unready", "")))
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",
         "commands_isolated", "commands_refused", "commands_suspended", "versions_needed",

@@ -7,6 +7,7 @@ classes, since a node or a tool may lack them.
 from __future__ import annotations
 
 from collections.abc import Collection
+from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -38,3 +39,15 @@ def is_timer(title: object, stored: object) -> bool:
     except (msgspec.DecodeError, UnicodeError):
         return False
     return "." in title and fields.keys() - {"clock"} == TIMER_FIELDS
+
+
+def clock_correction(clock: str, shift_ms: int) -> timedelta:
+    """How far the wall clock has been moved since a timer noted its setting; see `Timer`."""
+    return timedelta(milliseconds=shift_ms - int(clock) if clock else 0)
+
+
+def by_the_calendar(stored: bytes, shift_ms: int) -> bytes:
+    """A timer for a restored cluster, whose clock has other settings."""
+    timer = msgspec.msgpack.decode(stored)
+    timer["due"] += clock_correction(timer.get("clock", ""), shift_ms)
+    return msgspec.msgpack.encode(timer | {"clock": ""}) if timer.get("clock") else stored

@@ -17,9 +17,10 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import Agreement, read_agreement
-from pyraft_fast._commands.state.codes import TREE, WATCH, freeze, shift_clock, thaw
+from pyraft_fast._commands.state.codes import DATABASE, TREE, WATCH, freeze, shift_clock, thaw
 from pyraft_fast._commands.state.counters import advance_counters
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.state.timer_holds import by_the_calendar, is_timer
 from pyraft_fast._commands.types import RedisList
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import MIB
@@ -129,9 +130,16 @@ def _by_the_wall(items: Items, shift_ms: int) -> Items:
     In the file they are on the old log's clock or, if negative, on the wall clock
     (`_commands.state.store`).
     """
+    title, has_timers = 0, None
     for key, code, plain, deadline in items:
         if code == WATCH:  # belongs to a client of the old cluster
             continue
+        if code == DATABASE:
+            title, has_timers = key, None
+        elif has_timers is None:  # all items of a table have one type
+            has_timers = is_timer(title, plain)
+        if has_timers:
+            plain = by_the_calendar(plain, shift_ms)
         if deadline is not None:
             deadline = deadline + shift_ms if deadline >= 0 else -deadline
         shift_clock(code, plain, shift_ms)

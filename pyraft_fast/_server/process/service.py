@@ -267,6 +267,7 @@ class NodeService:
         if self.state.is_stopping:
             return
         if self.link.process is not None:
+            self.readiness.status_requested()
             self.link.ask_status(self._status_received)
         self.shard.housekeeping.second_passed()
         self.timers.second_passed(self.shard.role.serving and self.availability.is_current)

@@ -18,13 +18,14 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.shard.shard import Shard
 
 RECHECK_SECONDS: Final = 0.05
+STUCK_SECONDS: Final = 3  # of a consensus process or a disk, before the node is not ready
 PROGRESS_SECONDS: Final = 5.0  # between log lines during a replay
 
 
 class Readiness:
-    """Decides and reports whether the node is ready. Loop thread only.
+    """Decides and reports whether the node is ready.
 
-    except for `why_not` and `info`.
+    Loop thread only, except for `why_not` and `info`.
     """
 
     def __init__(
@@ -37,6 +38,8 @@ class Readiness:
         self._versions, self._router = shard.versions, shard.rows.router
         self._settings, self._memory = settings, shard.memory
         self._is_disk_full = False
+        self._unanswered = 0  # seconds without a status of consensus
+        self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
         self._target = 0  # the last entry known to be committed
         # Under load a node always trails that a little. With targets of 500 and, a second later,
         # 900, it is behind only if it has not applied 500 by then.
@@ -52,6 +55,8 @@ class Readiness:
         """Return why the node is not ready, or "" if it is."""
         if self._gate.closed is not None:
             return str(self._gate.closed)
+        if stuck := self._why_stuck():
+            return stuck
         if self.is_replaying:
             return self.progress()
         if self._roles.current.role == "joining":
@@ -76,6 +81,14 @@ class Readiness:
         if "voter" in roles and self._holds_vote:
             return "the node has just started, and votes only after an election timeout"
         return "too many writes are queued" if self._proposer.full else ""
+
+    def _why_stuck(self) -> str:
+        """A leader may go on without its own disk, until another node stops."""
+        if self._unanswered > STUCK_SECONDS and not self._gate.loading:
+            return "the node's consensus process does not answer"
+        if self._unsynced < STUCK_SECONDS:
+            return ""
+        return f"the node's disk {'is full' if self._is_disk_full else 'does not finish a write'}"
 
     @property
     def is_replaying(self) -> bool:
@@ -113,10 +126,21 @@ class Readiness:
             "replay_remaining": left if replaying else 0,
         }  # fmt: skip
 
+    def status_requested(self) -> None:
+        """Count a second in which consensus owes us a status."""
+        self._unanswered += 1
+        if self._unanswered == STUCK_SECONDS + 1 and (stuck := self._why_stuck()):
+            self._host.log_warn(f"{stuck}; restart the node if that lasts")
+
     def second_passed(self, status: dict[str, Any]) -> None:
         """Take the status that consensus gives every second."""
         self._due, self._reported = self._target, None
+        stable, last = status.get("stable", 0), status.get("last", 0)
+        self._unsynced = self._unsynced + 1 if self._stable == stable < last else 0
+        self._stable, self._unanswered = stable, 0
         self._take(status)
+        if self._unsynced == STUCK_SECONDS and not self._is_disk_full:
+            self._host.log_warn(f"{self._why_stuck()} to the log; the node is not ready meanwhile")
         if self.is_replaying and self._loop.time() - self._logged >= PROGRESS_SECONDS:
             self._logged = self._loop.time()
             self._host.log_info(self.progress())

@@ -55,6 +55,10 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     info = _parse(text)
     if "raft_role" not in info:
         raise RaftException(f"the server at {member} is not a pyraft-fast node")
+    # A node that is cut off, removed or stuck cannot speak for the others.
+    for other in named.members[named.members.index(member) + 1 :]:
+        if info["raft_ready"] != "1" and _raft_info(named, str(other)).get("raft_ready") == "1":
+            member, info = other, _parse(ask(named, other, "INFO"))
     if info["raft_leader_addr"] and info["raft_role"] != "leader":
         with contextlib.suppress(RaftException):  # it may be out of our reach
             leader = parse_address(info["raft_leader_addr"])
@@ -88,7 +92,9 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     """Add what keeps the members of one group, given by address, from taking writes."""
     refusing = {at: why for at, info in infos.items() if (why := info.get("raft_writes_refused"))}
     problems = [f"{address} refuses writes: {why}" for address, why in refusing.items()]
-    for member in infos.values():
+    for address, member in infos.items():
+        if why := member.get("raft_unready"):
+            problems.append(f"{address} is not ready: {why}")
         problems += [f"{text}: {member[key]}" for key, text in PROBLEMS.items() if member.get(key)]
         if int(member.get("raft_repairs_uncleared") or 0):
             problems.append(f"data were repaired: {member.get('raft_last_repair', '')}")

@@ -86,14 +86,14 @@ class Archive:
         self.backups.sort()
 
     def obsolete(
-        self, now: float, keep_seconds: float, damage: Callable[[BackupFile], str]
+        self, now: float, keep_seconds: float, objection: Callable[[BackupFile], str]
     ) -> Iterator[str]:
         """The files that no restore to a moment of the last `keep_seconds` needs.
 
-        A snapshot replaces older files only if `damage` finds nothing wrong with it.
+        A snapshot replaces older files only if there is no `objection` to it, such as damage.
         """
         old = [backup for backup in self.backups if backup.seconds <= now - keep_seconds]
-        while old and damage(old[-1]):
+        while old and objection(old[-1]):
             old.pop()
         yield from (backup.path for backup in old[:-1])
         covered = old[-1].last if old else 0

@@ -23,7 +23,8 @@ from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.process.startup import make_folder
 from pyraft_fast._storage.disk import FULL, failed, failing
 from pyraft_fast._storage.names import TEMPORARY
-from pyraft_fast._tools.data.archive import NAME, Archive, backup_name, entries_name
+from pyraft_fast._storage.snapshot import read_meta
+from pyraft_fast._tools.data.archive import NAME, Archive, BackupFile, backup_name, entries_name
 from pyraft_fast._tools.data.download import replacing, shown, write_file
 from pyraft_fast._tools.data.inspector import Inspector
 from pyraft_fast._tools.data.timeline import missing, system_commands
@@ -89,6 +90,7 @@ class Archiver:
         self._snapshot_at = self._paused_until = self._poll_at = self._tidy_at = 0.0
         self._pause_seconds = PAUSE_SECONDS
         self._unmerged: list[bytes] = []
+        self._clock_ms = 0  # of the cluster's log, at the last poll
         self._awaited = ""  # what keeps entries from being added
         self.current_at = time.monotonic()  # when a restore last would have had every write
         self.lost_at = 0.0  # when some moments were last found to be lost, in Unix time
@@ -144,10 +146,19 @@ class Archiver:
             self._snapshot_index, self.lost_at = 0, time.time()
             self._require_snapshot(self.last)
         try:
-            for path in archive.obsolete(time.time(), self._keep_seconds, inspector.damage):
+            for path in archive.obsolete(time.time(), self._keep_seconds, self._objection):
                 os.unlink(path)
+        except StorageError as error:
+            self._say(f"warning: {error}")
         except OSError as error:
             self._say(f"warning: {failed('clean up', self._folder, error)}")
+
+    def _objection(self, backup: BackupFile) -> str:
+        """Why a snapshot cannot replace the files before it. This machine's clock may be wrong."""
+        if damage := self._inspector.damage(backup):
+            return damage
+        is_recent = self._clock_ms - read_meta(backup.path).time_ms < 1000 * self._keep_seconds
+        return "it is too recent by the cluster's clock" if is_recent else ""
 
     def _is_restorable(self) -> bool:
         return self._snapshot_index >= self._barrier_index
@@ -165,7 +176,8 @@ class Archiver:
 
     def _poll(self) -> None:
         self._poll_at = time.monotonic() + POLL_SECONDS
-        self._client.command("RAFT.CLOCK")  # leaves a node that is cut off from the others
+        # This also leaves a node that is cut off from the others.
+        self._clock_ms = self._client.command("RAFT.CLOCK")
         data, last, term = bytearray(), self.last, self._term
         while len(data) < FILE_BYTES:
             cluster, commit, term_there, pieces = self._client.command("RAFT.ENTRIES", last + 1)

@@ -71,11 +71,10 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
 
 def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
     """The entries with commands. A batch that was logged again is listed only the first time."""
-    earlier = [place.index for place, wall_ms in timeline.starts(past) if wall_ms < since_ms]
     sessions, is_known = Sessions(), past.first == 1
     void: set[bytes] = set()  # the ids of results without effect, on which later ones may build
     recent: deque[ResultHeader] = deque(maxlen=RECENT_RESULTS_MAX)  # that took effect
-    for entry in timeline.walk(past, max(earlier, default=0)):
+    for entry in timeline.walk(past, timeline.surely_before(past, since_ms)):
         head = entry.head
         if entry.gap:
             past.warnings.append(entry.gap)

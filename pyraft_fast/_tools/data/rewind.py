@@ -7,7 +7,15 @@ import sys
 from typing import Final, NamedTuple
 
 from pyraft_fast._storage.snapshot import verify_snapshot
-from pyraft_fast._tools.data.timeline import missing, reach, shown_time, starts, walk
+from pyraft_fast._tools.data.timeline import (
+    missing,
+    reach,
+    shifts,
+    shown_time,
+    starts,
+    surely_before,
+    walk,
+)
 from pyraft_fast._tools.replay.history import History, StartingPoint
 from pyraft_fast._tools.replay.program import ReplayProgram
 from pyraft_fast.errors import DamagedFile, StorageError
@@ -29,6 +37,8 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
 
     Raises StorageError unless all entries up to there are known.
     """
+    if until_ms != NEVER and len(shifts(past)) > 1:
+        before_index = _first_at(past, before_index, until_ms)
     start, wall_ms = _find_start(past, before_index, until_ms)
     last, problem = start.index, ""
     for entry in walk(past, last):
@@ -56,6 +66,28 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
     if problem:
         raise _stopped(past, last, problem)
     return Moment(start, last, wall_ms)
+
+
+def _first_at(past: History, before_index: int, until_ms: int) -> int:
+    """The entry at which the clocks reached a time, if it precedes `before_index`, or else that.
+
+    Raises StorageError if they reached it twice.
+    """
+    found: list[int] = []
+    was_earlier, shift_ms = True, min(shifts(past))
+    for entry in walk(past, surely_before(past, until_ms)):
+        if was_earlier and entry.wall_ms >= until_ms and entry.head.index < before_index:
+            found.append(entry.head.index)
+        was_earlier = entry.wall_ms < until_ms
+        if not was_earlier and entry.head.time_ms + shift_ms >= until_ms:
+            break
+    if len(found) > 1:
+        choices = " or ".join(f"--before-index {index}" for index in found)
+        raise StorageError(
+            f"the clocks were set back, and showed {shown_time(until_ms)} more than once. Look at "
+            f"`pyraft-fast log`, and use {choices} in place of --until"
+        )
+    return found[0] if found else before_index
 
 
 def _stopped(past: History, last: int, problem: str) -> StorageError:

@@ -94,6 +94,21 @@ def starts(past: History) -> list[tuple[StartingPoint, int]]:
     return [(BEGINNING, 0), *found] if past.first == 1 else found
 
 
+def surely_before(past: History, wall_ms: int) -> int:
+    """The index of the newest snapshot up to which no entry has this time or a later one, or 0.
+
+    Its own time does not tell, if the clocks have been set back.
+    """
+    shift_ms = max(shifts(past), default=0)
+    earlier = (at for at, meta in past.metas.items() if meta.time_ms + shift_ms < wall_ms)
+    return max(earlier, default=0)
+
+
+def shifts(past: History) -> set[int]:
+    """How far the wall clock was ahead of the log's at each snapshot."""
+    return {_agreement_of(meta).shift_ms for meta in past.metas.values()}
+
+
 def verify_archive(past: ArchiveHistory) -> Iterator[str]:
     """Yield the obstacles to a restore that a walk through the entries does not meet.
 

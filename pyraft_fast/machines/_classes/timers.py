@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 import msgspec
 
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.timer_holds import ALL, hold_name, holds_of
+from pyraft_fast._commands.state.timer_holds import ALL, clock_correction, hold_name, holds_of
 from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.tables import StoredDict
@@ -119,15 +119,10 @@ class TimerTable(StoredDict):
 
     @property
     def _clock(self) -> str:
-        return f"{self.transaction.cluster():x} {self.transaction.store.shift_ms}"
+        return str(self.transaction.store.shift_ms)
 
     def _correction(self, clock: str) -> timedelta:
-        """How far the wall clock has been moved since it had this setting.
-
-        A restored cluster has other settings, so earlier timers follow the calendar there.
-        """
-        (cluster, _, then_ms), (own, _, now_ms) = clock.partition(" "), self._clock.partition(" ")
-        return (int(now_ms) - int(then_ms) if cluster == own else 0) * MILLISECOND
+        return clock_correction(clock, self.transaction.store.shift_ms)
 
     def _due(self, timer: Timer) -> datetime:
         return timer.due + self._correction(timer.clock)

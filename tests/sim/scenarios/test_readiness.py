@@ -97,3 +97,22 @@ def test_nothing_counts_on_a_node_that_replays_its_log(monkeypatch: pytest.Monke
         cluster.run(0.1)  # for their reports to arrive
         assert cluster.client(fit).call("raft", "shutdown") == "OK"
         cluster.run_until(lambda: not fit.is_up)
+
+
+def test_a_leader_whose_disk_hangs_is_not_counted_on(cluster: Cluster) -> None:
+    leader, follower = cluster.leader(), cluster.follower()
+    leader.disk_delay = (60.0, 60.0)
+    assert cluster.client(follower).call("set", "key", "value") == "OK"
+    cluster.run_until(lambda: not leader.is_ready, 5)
+    assert leader.info["unready"] == "the node's disk does not finish a write"
+    cluster.run(HEARTBEAT_SECONDS)
+    assert f"not ready: {leader.nid}" in cluster.client(follower).send("raft", "shutdown").error
+
+
+def test_a_node_whose_consensus_process_hangs_is_not_ready(cluster: Cluster) -> None:
+    leader = cluster.leader()
+    cluster.pause(leader, which="consensus")
+    cluster.run_until(lambda: not leader.is_ready, 5)
+    assert "does not answer" in cluster.client(leader).info()["raft_unready"]
+    cluster.resume(leader)
+    cluster.wait_ready()

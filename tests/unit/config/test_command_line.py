@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from pyraft_fast import cli, raft
-from pyraft_fast._config.address import read_address
+from pyraft_fast._config.address import parse_address, read_address
 from pyraft_fast._tools.console import status
 from pyraft_fast.errors import StartError
 from pyraft_fast.node import RaftNode
@@ -136,6 +137,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
             "degraded",
             "repaired: why",
         ),
+        ({}, {"raft_unready": "why"}, "degraded", "b:1 is not ready: why"),
         ({}, timers(0, 0, 0), "healthy", ""),
         ({}, timers(2, 0, 0), "degraded", "2 timers are failing; see RAFT.TIMERS a.b FAILING"),
         ({}, timers(0, 1, 0), "degraded", "1 timer is held; see RAFT.TIMERS a.b HELD"),
@@ -161,3 +163,20 @@ def test_status_tries_each_node_that_it_is_given(capsys: pytest.CaptureFixture[s
     first, second = (read_address("127.0.0.1:0").rpartition(":")[2] for _ in "12")
     code, text = said(f"status {first},{second}", capsys)
     assert code == 1 and f"127.0.0.1:{first}" in text and f"127.0.0.1:{second}" in text
+
+
+def test_status_prefers_a_listed_node_that_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Node 1 has been removed, and node 2 goes on alone."""
+
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        is_removed = member.port == 1
+        return (
+            f"raft_node_id:{member.port}\nraft_ready:{int(not is_removed)}\nraft_term:2\n"
+            f"raft_role:{'removed' if is_removed else 'leader'}\nraft_voters:2\n"
+            f"raft_leader_id:{'' if is_removed else 2}\nraft_leader_addr:"
+        )
+
+    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in (1, 2)])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    assert status.fetch(named)["health"] == "healthy"

@@ -12,6 +12,7 @@ from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast._storage.names import NodeFile
+from pyraft_fast.errors import StartError
 
 OLD, NEW = "127.0.0.1:5010", "127.0.0.1:5020"
 
@@ -74,3 +75,13 @@ def test_another_working_directory_is_noticed(capsys: pytest.CaptureFixture) -> 
     assert nid_of("--config etc/redis.conf --dir other") == NEW
     Path("etc/redis.conf").write_text(f'dir "{Path.cwd() / "etc"}"')
     assert nid_of("--config etc/redis.conf") == NEW
+
+
+def test_a_lock_that_has_outlived_its_process_does_not_name_it(tmp_path: Path) -> None:
+    held = lock_folder(str(tmp_path), "1")
+    with pytest.raises(StartError, match=f"in process {os.getpid()};"):
+        lock_folder(str(tmp_path), "1", 0.0)
+    os.pwrite(held, b"999999999", 0)  # above every pid
+    with pytest.raises(StartError, match=r"another process \(see `fuser "):
+        lock_folder(str(tmp_path), "1", 0.0)
+    os.close(held)

@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.msgpack import decode
 
-from pyraft_fast import Machine, write
+from pyraft_fast import Machine, Timers, write
 from pyraft_fast._commands.state.agreement import MACHINES as CATALOG
 from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast._commands.state.codes import DATABASE
@@ -22,6 +23,7 @@ from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.schema import schema_of
 from pyraft_fast.ready import Config, Locks, Queue
 from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench
 from tests.unit.ready.started import started
 
 
@@ -127,3 +129,24 @@ def test_the_restored_state_keeps_its_meaning(tmp_path: Path) -> None:
         assert [calls[Mail].take().id for _ in range(3)] == [2, 3, new]
         assert calls[Mail].done(taken.id, taken.attempt)
         assert calls[Lookalike].set() == 2
+
+
+class Alarm(Machine):
+    timers: Timers
+
+    @write
+    def ring(self) -> None: ...
+
+
+def test_a_restored_timer_keeps_the_correction_of_its_clock(tmp_path: Path) -> None:
+    run = Bench(Alarm).migrate()
+    run.store.now_ms = 10**12
+    run(lambda m: (m.timers.after(5, key="a").ring(), m.timers.at(m.now, key="b").ring()))
+    agreement = Agreement(5, {}, 7_200_000).encode()
+    meta = snapshot.Meta(1, 1, 1, 10**12, b"", {}, 0, agreement=agreement)
+    snapshot.write_snapshot(str(tmp_path / "backup"), meta, iter(run.store.dump_items()))
+    put_beside(str(tmp_path / "backup"), str(tmp_path), "new")
+    items = snapshot.read_items(str(tmp_path / NodeFile.LOAD.name_for("new")))
+    timers = [decode(item.value) for item in items if item.key in ("a", "b")]
+    found = [(timer["due"].timestamp() - 10**9, timer["clock"]) for timer in timers]
+    assert found == [(7205, ""), (0, "")]

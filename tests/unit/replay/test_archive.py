@@ -52,9 +52,10 @@ def add_entries(folder: Path, first: int, last: int, *records: bytes) -> Path:
     return path
 
 
-def add_backup(folder: Path, index: int, seconds: float = 0) -> Path:
+def add_backup(folder: Path, index: int, seconds: float = 0, agreement: bytes = b"") -> Path:
     path = folder / backup_name(CLUSTER, index, seconds)
-    write_snapshot(str(path), Meta(7, index, 1, EPOCH_MS + 1000 * index, b"", {}, 0), [])
+    meta = Meta(7, index, 1, EPOCH_MS + 1000 * index, b"", {}, 0, agreement=agreement)
+    write_snapshot(str(path), meta, [])
     return path
 
 
@@ -87,6 +88,23 @@ def test_a_restore_begins_with_the_newest_snapshot_before_its_moment(tmp_path: P
         moment(tmp_path, 10)
     with pytest.raises(StorageError, match="log ends at entry 30"):
         moment(tmp_path, 32)
+
+
+def test_a_time_that_the_clocks_showed_twice_is_not_guessed(tmp_path: Path) -> None:
+    """Entry 20 sets the clocks back by 100 s, so entry 115 is in second 15 again."""
+    slow = Agreement(5, {}, -100_000, 20).encode()
+    add_backup(tmp_path, 10)
+    add_backup(tmp_path, 20, agreement=slow)
+    add_entries(tmp_path, 11, 19)
+    add_entries(tmp_path, 20, 20, entry(20, (SYSTEM_OFFSET, [AGREE, 0, slow])))
+    add_entries(tmp_path, 21, 30)
+    assert moment(tmp_path, second=15) == (10, 14)
+    listed = command("log", tmp_path, "--since", shown_time(EPOCH_MS + 15_000), "--grep", "set k")
+    assert listed[1].count("set k") == 5
+    add_entries(tmp_path, 31, 130)
+    with pytest.raises(StorageError, match="--before-index 15 or --before-index 115"):
+        moment(tmp_path, second=15)
+    assert moment(tmp_path, second=25) == (20, 124)
 
 
 @pytest.mark.parametrize(("last", "second"), [(10, 11), (15, 15), (15, 99)])
@@ -292,7 +310,7 @@ class FakeCluster:
 
     def __init__(self, folder: Path) -> None:
         self.now, self.is_down, self.path = 0.0, False, folder / "snapshot"
-        self.log = EntryLog(self)
+        self.log, self.clock_ms = EntryLog(self), EPOCH_MS + 30_000 * DAY
         self.export = LogExport(self.log, lambda: self.now)
 
     def grow(self, count: int, term: int = 1) -> None:
@@ -310,7 +328,7 @@ class FakeCluster:
             return [os.path.getsize(self.path), text(self.path.read_bytes()[words[1] :])]
         if name == "RAFT.BACKUP":
             write_snapshot(str(self.path), Meta(7, self.log.commit, 1, 0, b"", {}, 0), [])
-        return ""
+        return self.clock_ms if name == "RAFT.CLOCK" else ""
 
 
 @pytest.fixture
@@ -426,6 +444,17 @@ def test_an_archiver_on_a_full_disk_waits_and_a_shorter_period_frees_space(
         assert moment(tmp_path)[1] == last
     assert sum("waiting for disk space after entry 8" in line for line in said) == 2
     assert not any(path.exists() for path in old)
+
+
+@pytest.mark.parametrize("days", [6, 8])
+def test_an_archiver_whose_clock_is_ahead_keeps_what_the_cluster_finds_recent(
+    cluster: Any, tmp_path: Path, days: int
+) -> None:
+    first, _ = (add_backup(tmp_path, index, time.time() - 30 * DAY) for index in (5, 10))
+    add_entries(tmp_path, 6, 10)
+    cluster.clock_ms = EPOCH_MS + 1000 * days * DAY
+    archiver.Archiver(cluster, str(tmp_path), 7 * DAY, print).step()
+    assert first.exists() == (days < 7)
 
 
 def test_an_archiver_goes_on_without_room_to_merge_files(
