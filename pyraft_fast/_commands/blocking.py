@@ -14,6 +14,7 @@ when another handler calls it; it returns `otherwise` instead.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
+from datetime import timedelta
 from typing import Any, Final, TypeVar
 
 from pyraft_fast._commands.spec import GiveBack, declared, mark
@@ -53,7 +54,7 @@ class Wait:
     def __init__(
         self,
         keys: Iterable[Any],
-        seconds: float | None = None,
+        seconds: float | timedelta | None = None,
         otherwise: Any = None,
         takes: bool = False,
         room: Room | None = None,
@@ -61,16 +62,24 @@ class Wait:
         words: Any = None,
     ) -> None:
         self.keys = tuple(dict.fromkeys(keys))
-        self.seconds = seconds
+        self.seconds = None if seconds is None else _checked_seconds(seconds)
         self.otherwise = otherwise
         self.at_once = otherwise  # the answer inside a transaction
         self.takes = takes
         self.room = room or (elements if takes else anything)
         self.share = share
+        hash(share)  # a mistake must fail the handler, and not the node that parks its caller
         self.words = words
         # Before the command runs again, `revise(words, peek)` may change its words or raise its
         # answer. `peek(key)` is the key's value now. None as a result means "keep waiting".
         self.revise: Callable[[Any, Callable[[Any], Any]], Any] | None = None
+
+
+def _checked_seconds(given: float | timedelta) -> float:
+    seconds = given.total_seconds() if isinstance(given, timedelta) else float(given)
+    if seconds != seconds:
+        raise CommandError("timeout is not a float or out of range")
+    return seconds
 
 
 class PendingRead(Future):

@@ -7,6 +7,7 @@ functions themselves, so a hot path that keeps one pays nothing for the indirect
 
 from __future__ import annotations
 
+import mmap
 import os
 import time
 import uuid
@@ -19,9 +20,11 @@ from pyraft_fast._ipc import spawn
 from pyraft_fast._ipc.call_mark import Memory, map_mark
 from pyraft_fast._ipc.os_threads import start_ticker
 from pyraft_fast._ipc.sandbox import Sandbox
+from pyraft_fast._limits import MIB
 from pyraft_fast._native import _system
 from pyraft_fast._storage.disk import OS_DISK, Disk
 
+SPARE_BYTES: Final = 256 * MIB
 BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
 
 
@@ -34,6 +37,15 @@ def read_boot_id() -> str:
         return uuid.uuid4().hex
 
 
+def has_spare_memory() -> bool:
+    """Whether this process could still grow by a good deal."""
+    try:
+        mmap.mmap(-1, SPARE_BYTES, mmap.MAP_PRIVATE).close()
+    except (OSError, MemoryError):
+        return False
+    return True
+
+
 @dataclass(frozen=True)
 class System:
     """Clocks, random numbers, the disk and processes. The defaults are the real ones."""
@@ -44,6 +56,7 @@ class System:
     wall_ms: Callable[[], int] = _system.now_ms
     cpu_seconds: Callable[[], float] = time.thread_time  # of the calling thread
     memory_bytes: Callable[[], int] | None = None  # in use; None asks the allocators
+    has_spare_memory: Callable[[], bool] = has_spare_memory
     boot_id: Callable[[], str] = read_boot_id
     new_rng: Callable[[], Random] = Random
     disk: Disk = OS_DISK

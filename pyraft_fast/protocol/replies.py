@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 NO_REPLY: Final = {"bypass": b""}  # sends nothing; any reply is delivered some other way
+CONTROLS: Final = frozenset({"bypass", "quit", "quit_after_send"})
 
 
 class Status(str):
@@ -22,6 +23,12 @@ class Map(dict[Any, Any]):
     """A map; a flat array of keys and values in RESP2."""
 
     __slots__ = ()
+
+
+def as_data(answer: Any) -> Any:
+    """An answer that a connection will not take for a handler's order, such as {"quit": True}."""
+    is_control = type(answer) is dict and len(answer) == 1 and not CONTROLS.isdisjoint(answer)
+    return Map(answer) if is_control else answer
 
 
 class Push(list[Any]):

@@ -16,9 +16,9 @@ import logging, sys, threading, time
 from pyraft_fast import RaftNode
 
 def boom(node, words):
-    raise MemoryError  # other nodes may have had the memory: this one cannot go on
+    raise MemoryError  # without digests, nobody would notice if other nodes had the memory
 
-node = RaftNode("1", "127.0.0.1:{port}", folder="data")
+node = RaftNode("1", "127.0.0.1:{port}", folder="data", digests="off")
 node.worker.handler["boom"] = [boom, "we", 0, 0]
 node.worker.handler["on_ready"] = lambda node: node.request_async("boom")
 """

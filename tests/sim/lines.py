@@ -38,6 +38,8 @@ ERRORS: Final = (
     "WRONGPASS",
     "NOPERM",
     "ERR office.misbehave",  # has crashed or hung
+    "ERR handler 'office.misbehave'",
+    "ERR (no text)",
     "ERR 'seats.add' of version",  # the caller is too old
     "ERR ACL failure in script",
     "ERR The user executing the script",  # the same below level 6

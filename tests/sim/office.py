@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from pyraft_fast import Index, Leases, Machine, Timers, read, write
+from pyraft_fast.errors import RaftException
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_doubtful, is_refused
 
@@ -29,6 +30,11 @@ class Account:
         if self.email == "broken":
             raise ValueError(self.email)
         return self.email.lower() or None
+
+
+class Speechless(RaftException):
+    def __str__(self) -> Any:
+        return 7
 
 
 class Office(Machine):
@@ -116,6 +122,8 @@ class Office(Machine):
         elif how == "set a key":
             with contextlib.suppress(RuntimeError):
                 process.machine.host.data["leak"] = name
+        elif how == "raise":
+            raise process.world.random.choice((SystemExit, Speechless))
         elif process.machine.simulation.nemesis.allows_bad_calls:
             process.machine.fail_in_call(how)
 
@@ -263,7 +271,9 @@ class BadCalls(OfficeKind):
 
     async def _call(self, client: Client) -> None:
         name = self.next_name()
-        how = self.random.choice(("slow", "slow", "set a key", "set a key", "crash", "hang"))
+        how = self.random.choice(
+            ("slow", "slow", "set a key", "set a key", "raise", "crash", "hang")
+        )
         if self.random.random() < 0.3:
             await client.ask("office.misbehave_later", how, name, 1)
         else:

@@ -66,6 +66,7 @@ def _common(process: Process) -> dict[str, Any]:
         "steady_ns": lambda: int(clock.boottime(process.now()) * 1e9),
         "wall_ms": partial(_wall_ms, process),
         "cpu_seconds": process.monotonic,
+        "has_spare_memory": lambda: not machine.was_surprised,
         "boot_id": lambda: str(machine.boots),
         "new_rng": lambda: Random(process.world.random.getrandbits(64)),
         "disk": machine.disk,

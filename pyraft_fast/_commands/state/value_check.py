@@ -18,6 +18,7 @@ import traceback
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copied, copy_other
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
@@ -36,13 +37,16 @@ def writing(function: Callable[..., object], store: Store) -> Callable[..., obje
     """Wrap a program's write handler with these checks."""
     if not store.behaviour.guards_handlers:
         return function
-    return _keyspace.WriteHandler(function, store, CHECKER).call
+    return _keyspace.WriteHandler(function, store, ValueChecker(store)).call
 
 
 class ValueChecker:
     """Slow paths that `_keyspace.WriteHandler` calls for large containers and invalid values."""
 
     copy = staticmethod(copy_other)
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
 
     def settle(self, key: object, value: object) -> object:
         """Return a storable equivalent of `value`, or raise TypeError if there is none.
@@ -75,7 +79,7 @@ class ValueChecker:
             if held is None or all(map(storable, held if isinstance(held, tuple) else [held])):
                 reason = reason or fault_of(key, data[key])
                 put_back(data[key], held, stored)
-                strip(data[key])
+                strip(data[key], 0, () if self._store.level >= rules.CUT_CYCLES else None)
         if reason:
             raise TypeError(reason)
 
@@ -98,9 +102,6 @@ class ValueChecker:
                 data[key] = copied(data[key])
             else:
                 separate(data[key], places if placed.get(key) else stored.chosen, known)
-
-
-CHECKER: Final = ValueChecker()
 
 
 def put_back(value: object, held: Any, stored: StoredContainers) -> None:
@@ -210,19 +211,25 @@ def fault_of(key: object, value: object) -> str:
     return f"key {key!r:.{SHOWN_MAX}}: {fault_in(value)}; store {STORABLE}"
 
 
-def strip(value: object, depth: int = 0) -> bool:
-    """Remove the unstorable parts of a container, and return whether the rest is storable."""
+def strip(value: object, depth: int, outer: tuple[int, ...] | None) -> bool:
+    """Remove the unstorable parts of a container, and return whether the rest is storable.
+
+    `outer` has the ids of the containers around it, unless cycles are to be left alone.
+    """
+    if outer and id(value) in outer:
+        return False
     if storable(value) or depth == NESTED_MAX:
         return depth < NESTED_MAX
+    outer = None if outer is None else (*outer, id(value))
     if isinstance(value, dict):
         for name in list(value):
-            if not (storable_key(name) and strip(value[name], depth + 1)):
+            if not (storable_key(name) and strip(value[name], depth + 1, outer)):
                 del value[name]
     elif isinstance(value, (list, RedisList)):
-        value[:] = [part for part in value if strip(part, depth + 1)]
+        value[:] = [part for part in value if strip(part, depth + 1, outer)]
     elif isinstance(value, tuple):
         for part in value:
-            strip(part, depth + 1)
+            strip(part, depth + 1, outer)
     elif isinstance(value, (RedisSet, SortedSet)):
         for member, part in list(parts(value)):
             if not (storable_key(member) and storable(part)):

@@ -62,16 +62,6 @@ class NodeFailure(RaftException):
     """This node cannot apply the log and must stop. Other nodes may be unaffected."""
 
 
-def _is_local_failure(row: BoundCommand | DigestedRow, error: BaseException) -> bool:
-    """Whether the system has failed a write on this node.
-
-    A program's own handler may raise TimeoutError or FileNotFoundError on purpose, on every node.
-    """
-    if isinstance(error, MemoryError):
-        return True
-    return row.is_built_in and isinstance(error, (OSError, ImportError))
-
-
 class Applier:
     """The state machine's driver. Loop thread only."""
 
@@ -356,7 +346,7 @@ class Applier:
             stats.fail(error)
             value = error
         except BaseException as error:  # SystemExit too
-            if _is_local_failure(row, error):  # going on would leave this node with different data
+            if self._is_local_failure(row, error):  # going on would leave it with different data
                 what = "out of memory" if isinstance(error, MemoryError) else repr(error)
                 raise NodeFailure(f"{what} in handler {row.name!r}") from error
             value = self._failure(row, error)
@@ -389,9 +379,19 @@ class Applier:
             row.stats.fail(error)
             return error
         except BaseException as error:  # SystemExit too
-            if _is_local_failure(row, error):
+            if self._is_local_failure(row, error):
                 raise  # the carrying command is built in, so `_run` ends the node
             return self._failure(row, error)
+
+    def _is_local_failure(self, row: BoundCommand | DigestedRow, error: BaseException) -> bool:
+        """Whether the system has failed a write on this node.
+
+        A program's own handler may raise TimeoutError on purpose, or ask for `"x" * 10**15`, on
+        every node. If the others do have that much memory, the digests show the difference.
+        """
+        if isinstance(error, MemoryError):
+            return row.is_built_in or not (self._digests_every and self._system.has_spare_memory())
+        return row.is_built_in and isinstance(error, (OSError, ImportError))
 
     def _failure(self, row: BoundCommand | DigestedRow, error: BaseException) -> object:
         """The reply for an unexpected exception. It is an outcome only if all nodes get it."""

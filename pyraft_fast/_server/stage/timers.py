@@ -15,7 +15,7 @@ from typing import Any, Final
 from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.host import Host
-from pyraft_fast.errors import Unavailable, printable
+from pyraft_fast.errors import Unavailable, printable, text_of
 from pyraft_fast.future import Future
 
 BATCH_TIMERS_MAX: Final = 200  # of one field at a time, so that clients get their turn
@@ -105,7 +105,7 @@ class TimerDriver:
         error, is_attempt = answer.value, not any(words[3:4])
         if isinstance(error, Exception) and not isinstance(error, Unavailable) and is_attempt:
             # Its write was undone, so a second one has to record the failure.
-            text = str(error).removeprefix(f"handler {words[0]!r} failed: ")
+            text = text_of(error).removeprefix(f"handler {words[0]!r} failed: ")
             text = printable(text[:ERROR_LENGTH_MAX]) or type(error).__name__
             self._fire([[*words[:3], text, *words[4:]]])
             if self._loop.time() >= self._warn_at:

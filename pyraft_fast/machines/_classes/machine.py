@@ -65,7 +65,7 @@ class NothingYet(BaseException):
     Like `CancelledError`, it passes through the command's own `except Exception`.
     """
 
-    def __init__(self, seconds: float | None, otherwise: Any, line: str | None) -> None:
+    def __init__(self, seconds: float | timedelta | None, otherwise: Any, line: str | None) -> None:
         super().__init__()
         self.seconds = seconds
         self.otherwise = otherwise
@@ -249,8 +249,9 @@ class Machine:
         return self._others(machine)  # type: ignore[return-value]
 
     def wait(
-        self, seconds: float | None = None, otherwise: Any = None, line: str | None = None
-    ) -> NoReturn:
+        self, seconds: float | timedelta | None = None, otherwise: Any = None,
+        line: str | None = None,
+    ) -> NoReturn:  # fmt: skip
         """Undo this command, and run it again when an item that it looked at changes.
 
         After `seconds` (None means no limit) the caller gets `otherwise`. Inside MULTI and scripts

@@ -215,6 +215,7 @@ def _inspect(kind: type[Machine]) -> Shape:
     base = get_type_hints(Machine)
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
     check_names(kind, hints)
+    _check_plain(kind.migrate, f"{kind.__name__}.migrate")
     state = StateFields(kind)
     annotated = _hints(kind, kind.__name__, has_extras=True)
     for name, hint in hints.items():
@@ -416,10 +417,15 @@ def _check_rest(kind: type[Machine], known: set[str]) -> None:
             )
 
 
+def _check_plain(function: Callable[..., Any], called: str) -> None:
+    tests = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+    if any(test(function) for test in tests):
+        raise ConfigError(f"{called} must finish before it returns: make it a plain method")
+
+
 def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> Method:
     called = f"{kind.machine_name}.{name.lower()}"
-    if inspect.iscoroutinefunction(command.method) or inspect.isgeneratorfunction(command.method):
-        raise ConfigError(f"{called} must finish before it returns: make it a plain method")
+    _check_plain(command.method, called)
     signature = inspect.signature(command.method)
     hints = _hints(command.method, called)
     annotated = _hints(command.method, called, has_extras=True)

@@ -32,7 +32,7 @@ from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, mak
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
-from pyraft_fast.protocol.replies import Boolean
+from pyraft_fast.protocol.replies import Boolean, as_data
 
 ANSWER, SAME, ERROR, WAIT = range(4)  # kinds of results; SAME answers without a change
 TUPLE, LONG_INT, BOOLEAN = range(3)  # msgpack extensions in answers
@@ -198,7 +198,8 @@ class MachineExecutor(Executor):
             self.idle.add(unpinned(words[0].lower()))
         elif self.idle:
             self.idle.discard(unpinned(words[0].lower()))
-        return _unpack_answer(answer), bool(deltas)
+        answer = _unpack_answer(answer)
+        return as_data(answer) if type(answer) is dict else answer, bool(deltas)
 
     def store(self, deltas: list[Any]) -> None:
         """Store the changes of one call."""
@@ -233,7 +234,7 @@ class MachineExecutor(Executor):
         keys, seconds, otherwise, line = _unpack_answer(packed)
         find = self.writes.get(unpinned(words[0].lower()))
         room = anything if find is None else partial(self._room, find, words)
-        return Wait(keys, seconds, otherwise, True, room, line or str(words))
+        return Wait(keys, seconds, as_data(otherwise), True, room, line or str(words))
 
     def _room(self, find: Callable[[Any], Any], words: list[Any], key: Any, value: Any) -> int:
         """1 if a blocked write could finish now, or should get an error."""
@@ -266,8 +267,7 @@ def _without_removals(items: dict[str, Any]) -> dict[str, Any]:
 
 def _pack_wait(wait: Wait) -> Any:
     line = wait.share if type(wait.share) is tuple else None
-    seconds = None if wait.seconds is None else float(wait.seconds)
-    return _pack_answer([wait.keys, seconds, wait.otherwise, line])
+    return _pack_answer([wait.keys, wait.seconds, wait.otherwise, line])
 
 
 def _pack_any(value: Any) -> bytes:

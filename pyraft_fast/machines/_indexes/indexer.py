@@ -182,7 +182,7 @@ class Indexer(View):
     def check(self) -> None:
         for name, stored in self.table.changes.items() if self._paths else ():
             # Items that failed before the index existed can still be edited.
-            if (failure := self._failure(stored)) and not self._failure(self.table.found(name)):
+            if (failure := self._failure(stored)) and not self._failure(self.table.before(name)):
                 command, title = self.table.transaction.command, self.table.title
                 raise CommandError(f"{command} cannot index {title}[{name!r}]: {failure}")
         for order in self.orders:

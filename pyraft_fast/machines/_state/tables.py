@@ -139,14 +139,19 @@ class StoredDict(StoreView):
         return self.value_codec
 
     def check_write(self, name: str) -> None:
-        """Also check a new key against its constraints."""
+        """Also check a new key against its type and constraints."""
         StoreView.check_write(self, name)
         if self.is_iterated and not self.has(name):
             self.resizes += 1
-        if self.names.has_limits and not self.has(name):
+        is_unchecked = not self.names.is_simple and self.transaction.captured is not None
+        if (is_unchecked or self.names.has_limits) and not self.has(name):
             try:
-                self.names.root.lower(self.key_of(name), STORE_LIMITED)
-            except msgspec.ValidationError as error:
+                key = self.key_of(name)
+                if self.names.has_limits:
+                    self.names.root.lower(key, STORE_LIMITED)
+                if is_unchecked and self.spellings is None and self.names.name(key) != name:
+                    raise msgspec.ValidationError(f"it would come back as {key!r:.100}")
+            except msgspec.DecodeError as error:
                 raise CommandError(
                     f"{self.transaction.command} cannot use {name!r} as a key of {self.title}: "
                     f"{error}"

@@ -209,6 +209,8 @@ class Scalar(Codec):
             return value
         if kind is float or (kind is int and self.hint is float):
             data, is_own = value + 0.0 if purpose.is_key else value, float in self._classes
+            if purpose.is_key and int in self._classes and data.is_integer():  # 1.0 equals 1
+                return int(data)
         elif isinstance(value, datetime):
             if value.tzinfo is not None and value.tzinfo is not UTC and datetime in self._classes:
                 data = leaves.lower_datetime(value, purpose.has_zones, purpose.is_key)
@@ -494,6 +496,7 @@ class RecordCodec(Codec):
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
         self.post_init: Any = None
+        self.constants = records.constants_of(cls)
         self.set_fields([])
 
     def set_fields(self, fields: list[tuple[Any, Codec]]) -> None:
@@ -536,9 +539,9 @@ class RecordCodec(Codec):
                 given |= {name: slot.codec.lower(given[name], purpose) for name in names}
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
-        if unused and lacking and not isinstance(value, dict):
+        if unused and lacking and not self.has_extras:
             raise TypeError(
-                f"this {type(value).__name__} has {min(unused)!r}, where the declared "
+                f"this {type(value).__name__} has {min(unused, key=str)!r}, where the declared "
                 f"{self.cls.__name__} has {lacking[0]!r}: make one of the declared class from it"
             )
         return given
@@ -558,6 +561,8 @@ class RecordCodec(Codec):
                 data[name] = slot.codec.lower(items[at], purpose)
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
+        if self.constants and purpose.is_strict:
+            records.check_constants(value, self.constants)
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default

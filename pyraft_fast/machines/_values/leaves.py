@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from datetime import datetime, time, timezone
 from decimal import Decimal
 from enum import Enum
-from typing import Any
+from typing import Any, cast
 from zoneinfo import ZoneInfo
 
 import msgspec
@@ -43,7 +43,7 @@ def own_member(value: Enum, classes: Iterable[Any]) -> Enum:
     """What a member of another enum means. Its name counts first, as `auto()` may renumber it."""
     for member in (m for cls in classes if issubclass(cls, Enum) for m in cls.__members__.values()):
         if value.name in type(member).__members__:
-            return type(member)[value.name]
+            return cast(Enum, type(member)[value.name])
         if member.value == value.value and member.name in type(value).__members__:
             raise TypeError(f"{value!r} would come back as {member!r}")
     return value

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, text_of
 
 PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "object": "dict"}
 
@@ -15,13 +15,13 @@ def title_of(kind: Any) -> str:
     return re.sub(r"<\w+ '|'>|(\w+\.|<locals>\.)+", "", str(kind)).replace("NoneType", "None")
 
 
-def explained(error: Exception) -> str:
+def explained(error: BaseException) -> str:
     """An error of msgspec, as in "expected int, got None in .amount"."""
 
     def reworded(found: re.Match[str]) -> str:
         return " ".join(PYTHON_NAMES.get(word, word) for word in (found[1], *found[2].split()))
 
-    text = re.sub(r" - at `\$([^`]*)`", r" in \1", str(error)).replace("Expected", "expected")
+    text = re.sub(r" - at `\$([^`]*)`", r" in \1", text_of(error)).replace("Expected", "expected")
     return re.sub(r"(expected|got) `([^`]*)`", reworded, text)
 
 

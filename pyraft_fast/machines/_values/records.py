@@ -10,6 +10,7 @@ import dis
 from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
+from enum import Enum
 from functools import partial
 from typing import (
     Any,
@@ -157,6 +158,25 @@ def hints_of(hint: Any) -> dict[str, Any]:
         return {name: field.annotation for name, field in models.fields_of(cls).items()}
     hints = get_type_hints(cls, include_extras=True)
     return {slot.name: bind(hints.get(slot.name, Any), hint, slot.name) for slot in slots_of(cls)}
+
+
+def constants_of(cls: Any) -> tuple[str, ...]:
+    """The attributes of a dataclass that may be fields without an annotation: `state = "new"`."""
+    if not dataclasses.is_dataclass(cls) or post_init_of(cls):  # a hook may derive them
+        return ()
+    fields = {field.name for field in dataclasses.fields(cls)}
+    return tuple(
+        name for name in dir(cls)
+        if name[0].islower() and name not in fields
+        and isinstance(getattr(cls, name, cls), str | int | float | Enum | None)
+    )  # fmt: skip
+
+
+def check_constants(value: Any, names: tuple[str, ...]) -> None:
+    """Raise TypeError if an instance has its own value for one of them."""
+    for name in names:
+        if getattr(value, name) != getattr(type(value), name):
+            raise TypeError(f"{type(value).__name__}.{name} would not be stored: annotate it")
 
 
 def hides_fields(cls: Any) -> bool:

@@ -39,7 +39,7 @@ from pyraft_fast.machines._values.codecs import (
 from pyraft_fast.machines._values.messages import explained, title_of
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.traits import Traits
-from pyraft_fast.protocol.replies import Boolean
+from pyraft_fast.protocol.replies import Boolean, as_data
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
 INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
@@ -146,10 +146,10 @@ class ValueType:
         if value is None or (type(value) is self.kind and (self.kind is str or self.kind is int)):
             return value
         data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
-        if not self.traits.may_show_bools:
-            return data
-        is_exact = is_typed and has_booleans and self.traits.hides_bools
-        return plain.replace_leaves(data, bool, Boolean if is_exact else int)
+        if self.traits.may_show_bools:
+            is_exact = is_typed and has_booleans and self.traits.hides_bools
+            data = plain.replace_leaves(data, bool, Boolean if is_exact else int)
+        return as_data(data) if type(data) is dict else data
 
     def shown(self, value: Any) -> Any:
         """A value as plain data for people and for Redis clients."""

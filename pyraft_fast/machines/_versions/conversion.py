@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import FieldMigration
@@ -25,9 +26,9 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
     """The stored form of an old value after its conversion. Raises CommandError."""
     try:
         return form.keep(step.function(step.old.fetch(stored)), None, has_limits=True)
-    except MemoryError:
+    except (MemoryError, Interrupted):
         raise
-    except Exception as error:
+    except BaseException as error:  # SystemExit too
         raise CommandError(
             f"{step.function.__name__} cannot convert {title}[{name!r}]: "
             f"{type(error).__name__}: {explained(error)}"

@@ -25,6 +25,7 @@ from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
 from pyraft_fast._legacy.machines.steps import finish_conversion
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
@@ -49,8 +50,10 @@ PASSES_MAX: Final = 3  # over a table that is written faster than it is converte
 class MigrationDriver:
     """Drives one machine. `needs` has the newest version of each machine of the program."""
 
-    def __init__(self, lineage: Lineage, cluster: MigrationHost, needs: dict[str, int]) -> None:
-        self._lineage = lineage
+    def __init__(
+        self, lineage: Lineage, cluster: MigrationHost, executor: Executor, needs: dict[str, int]
+    ) -> None:
+        self._lineage, self._executor = lineage, executor
         self._cluster = cluster
         self._needs = needs
         self._job: Job | None = None
@@ -207,9 +210,8 @@ class MigrationDriver:
     def _migrate(self, migration: Migration) -> Job:
         lineage, release, is_small = self._lineage, migration.release, migration.is_small
         self.progress = f"rehearsing version {release.version}"
-        if is_small:
-            fits = Migration(lineage, release).rehearse()
-        else:
+        fits = self._rehearse_here(Migration(lineage, release)) if is_small else NotImplemented
+        if fits is NotImplemented:
             with closing(self._fork(lambda: [migration.rehearse()])) as child:
                 yield from _until(lambda: not child.is_running)
                 (fits,) = child.results()
@@ -237,6 +239,14 @@ class MigrationDriver:
         self._cluster.host.log_info(
             f"{lineage.name} has version {release.version} now; the snapshot from before is {path}"
         )
+
+    def _rehearse_here(self, migration: Migration) -> Any:
+        """Rehearse under the guards of a write. NotImplemented if that has cost another node."""
+        words = [f"{self._lineage.name}.migrate", migration.release.code]
+        try:
+            return self._executor.dry_run(lambda _: migration.rehearse(), words)
+        except MemoryError:
+            raise CommandError("it ran out of memory") from None
 
     def _fork(self, function: Callable[[], Iterable[Any]]) -> ForkedJob:
         def detached() -> Iterable[Any]:

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from functools import wraps
 from typing import Any, Final
 
+from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
-from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._classes.machine import NothingYet
+from pyraft_fast.errors import CommandError, text_of
 from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
 from pyraft_fast.machines._classes.timers import TimerTable, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
@@ -247,10 +247,11 @@ class Migration:
         try:
             if self.release.runs_migrate(self.source):
                 machine.migrate(self.source)
-        except MemoryError:
+        except (MemoryError, Interrupted, TooManyItems):
             raise
-        except (Exception, NothingYet) as error:
-            raise CommandError(f"`migrate` raised {type(error).__name__}: {error}") from None
+        except BaseException as error:  # SystemExit too
+            kind = type(error).__name__
+            raise CommandError(f"`migrate` raised {kind}: {text_of(error)}") from None
         for name in self._drops:
             fields.remove(name)
         self._transaction.settle()

@@ -58,7 +58,9 @@ class Registry(MachineVersions):
     def _driver(self, lineage: Lineage) -> MigrationDriver:
         if lineage.name not in self._drivers:
             needs = {name: lineage.newest.version for name, lineage in self.lineages.items()}
-            self._drivers[lineage.name] = MigrationDriver(lineage, self.cluster, needs)
+            self._drivers[lineage.name] = MigrationDriver(
+                lineage, self.cluster, self.executor, needs
+            )
         return self._drivers[lineage.name]
 
     def examine(self) -> NodeOffers:

@@ -548,3 +548,15 @@ def test_a_handler_finds_no_key_that_is_due() -> None:
     node.store.begin(200)
     assert len(node.data) > 1000
     assert run(node, lambda node, words: len(node.data)) == 0
+
+
+def test_a_new_list_that_was_put_into_itself_is_taken_out_again() -> None:
+    def do(node: Node, words: list[Any]) -> None:
+        items = node.data.setdefault("k", ["a"])
+        items.append(items)
+
+    node = Node()
+    node.store.agree(Agreement(level=6))
+    with pytest.raises(TypeError, match="holds itself"):
+        run(node, do)
+    assert node.data["k"] == ["a"]

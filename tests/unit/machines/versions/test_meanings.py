@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from pyraft_fast import Timer, Timers, converts, read, write
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, release
@@ -171,3 +171,10 @@ def test_a_converter_of_timers_cannot_pass_text_for_a_number() -> None:
         cluster.upgrade(second := converted(lambda price: int(Decimal(price) * 100)))
         cluster.pass_time(101)
         assert cluster[second].get() == ["2000"]
+
+
+def test_a_migrate_that_would_never_run_is_refused() -> None:
+    async def migrate(self, version): ...
+
+    with pytest.raises(ConfigError, match="make it a plain method"):
+        release(holding(int, 1), {"t": dict[str, int]}, {"migrate": migrate})

@@ -1,0 +1,142 @@
+"""A program's mistake is its caller's problem. No node stops, and no answer is garbled."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from pyraft_fast import Machine, Timers, converts, read, write
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._versions.driver import MigrationDriver
+from pyraft_fast.worker.waiting import Wait, may_wait
+from tests.sim.cluster import Cluster
+from tests.sim.office import Speechless
+
+
+class Shop(Machine):
+    words: dict[str, dict[str, str]]
+    timers: Timers
+
+    @write
+    def put(self, key: str, value: str) -> dict[str, str]:
+        self.words[key] = {key: value}
+        return self.words[key]
+
+    @read
+    def get(self, key: str) -> dict[str, str]:
+        return self.words[key]
+
+    @write(waits=True)
+    def take(self, seconds: float) -> None:
+        self.wait(timedelta(seconds=seconds) if seconds == seconds else seconds)
+
+    @write
+    def plan(self) -> None:
+        self.timers.after(0.1).complain()
+
+    @write
+    def complain(self) -> None:
+        raise Speechless
+
+    @read
+    def errors(self) -> list[str]:
+        return [timer.error for timer in self.timers.values()]
+
+
+@may_wait
+def wait(node, words):
+    given = {"text": {"seconds": "0.1"}, "share": {"share": [], "takes": True}}
+    return Wait(["key"], **given.get(words[1], {"room": lambda key, value: 1 / 0, "seconds": 0.3}))
+
+
+def pad(node, words):
+    node.data["key"] = "x" * int(words[1])
+
+
+def prepare(node):
+    node.worker.handler["wait_for"] = [wait, "r", 1, 1]
+    node.worker.handler["pad"] = [pad, "we", 1, 1]
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(machines=[Shop], prepare=prepare) as made:
+        yield made
+        assert all(node.is_up and node.starts == 1 for node in made.nodes)
+
+
+def test_a_wait_takes_a_timedelta_and_refuses_nan(cluster):
+    client = cluster.client(cluster.follower())
+    assert client.call("shop.take", "0.1") is None
+    assert "timeout is not a float" in client.send("shop.take", "nan").error
+
+
+def test_a_handlers_faulty_wait_stops_no_node(cluster):
+    client = cluster.client()
+    assert client.call("wait_for", "text") is None
+    assert "unhashable" in client.send("wait_for", "share").error
+    waiting = client.block("wait_for", "room")
+    cluster.client().call("set", "key", "1")
+    assert waiting.result() is None
+
+
+@pytest.mark.parametrize("key", ["quit", "bypass", "quit_after_send"])
+def test_a_machines_dict_is_a_map_whatever_its_key(cluster, key):
+    client = cluster.client(cluster.follower())
+    for words in (["shop.put", key, "+wrong\r\n"], ["shop.get", key]):
+        assert client.call(*words) == [key, "+wrong\r\n"]
+
+
+def test_a_timer_whose_error_has_no_text_is_kept_as_failed(cluster):
+    cluster.client().call("shop.plan")
+    cluster.run(0.5)
+    assert cluster.client().call("shop.errors") == ["(no text)"]
+
+
+def test_a_handler_that_asks_for_an_absurd_amount_of_memory_only_fails(cluster):
+    assert "MemoryError" in cluster.client().send("pad", 10**15).error
+    assert cluster.client().call("set", "key", "1") == "OK"
+
+
+def crash():
+    asyncio.get_running_loop().process.machine.fail_in_call("crash")
+
+
+def speechless():
+    raise Speechless
+
+
+@pytest.mark.parametrize("place", ["converter", "migrate"])
+@pytest.mark.parametrize("mistake", [sys.exit, lambda: "x" * 10**15, speechless, crash])
+def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
+    monkeypatch, place, mistake
+):
+    class Newer(Shop, name="shop", version=2, earlier=[Shop]):
+        @converts("words")
+        @staticmethod
+        def convert(old: dict[str, str]) -> dict[str, str]:
+            return mistake() if place == "converter" else old
+
+        def migrate(self, version: int) -> None:
+            mistake()
+
+    def died():
+        raise CommandError("its process ended early")
+
+    child = SimpleNamespace(is_running=False, results=died, close=list)
+    monkeypatch.setattr(MigrationDriver, "_fork", lambda self, function: child)
+    monkeypatch.setattr(SnapshotScheduler, "save_copy", None)  # no migration gets that far
+    with Cluster(machines=[Shop]) as cluster:
+        cluster.client().call("shop.put", "a", "b")
+        for node in cluster.nodes:
+            cluster.restart(node, machines=[Newer])
+            cluster.run(2)
+        cluster.run(15)  # a node that has died is waited for
+        assert len(cluster.running()) == len(cluster.nodes) - (mistake is crash)
+        assert "its migration failed" in cluster.client().info()["raft_migrations_failed"]
+        assert cluster.client().call("shop.put", "c", "d") == ["c", "d"]

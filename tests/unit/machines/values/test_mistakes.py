@@ -1,0 +1,63 @@
+"""A value or key that would not come back as the program wrote it is refused."""
+
+from dataclasses import dataclass
+from datetime import date, datetime, timezone
+from typing import Literal
+from uuid import UUID
+
+import pytest
+
+from pyraft_fast.errors import CommandError
+from tests.unit.machines.bench import Bench, machine
+
+
+@dataclass(frozen=True)
+class Seat:
+    row: int
+
+
+@dataclass
+class Order:
+    item: str
+    owner: str | None = None
+    state = "new"
+
+
+@pytest.mark.parametrize(
+    ("kind", "right", "wrong"),
+    [
+        (date, date(2026, 1, 2), datetime(2026, 1, 2, tzinfo=timezone.utc)),
+        (UUID, UUID(int=1), "ann"),
+        (Literal["a"], "a", "b"),
+        (tuple[int, int], (1, 2), (1, 2, 3)),
+        (Seat, Seat(1), Seat("1")),
+        (int | None, None, "one"),
+    ],
+)
+def test_a_key_of_another_type_is_refused(kind, right, wrong) -> None:
+    run = Bench(machine({"t": dict[kind, int]}))
+    run(lambda m: m.t.update({right: 1}))
+    with pytest.raises(CommandError, match=r"as a key of m\.t"):
+        run(lambda m: m.t.update({wrong: 2}))
+    assert run(lambda m: dict(m.t)) == {right: 1}
+
+
+def test_equal_numbers_are_one_key() -> None:
+    for first, second in ((1, 1.0), (1.0, 1)):
+        run = Bench(machine({"t": dict[int | float, str]}))
+        run(lambda m, key=first: m.t.update({key: "a"}))
+        run(lambda m, key=second: m.t.update({key: "b"}))
+        assert run(lambda m: repr(dict(m.t))) == repr({first: "b"})
+
+
+def test_a_dict_with_a_misspelled_field_is_refused() -> None:
+    run = Bench(machine({"t": dict[str, Order]}))
+    with pytest.raises(CommandError, match="has 'onwer', where the declared Order has 'owner'"):
+        run(lambda m: m.t.update(a={"item": "pen", "onwer": "ann"}))
+
+
+def test_an_attribute_without_an_annotation_is_not_dropped_in_silence() -> None:
+    run = Bench(machine({"t": dict[str, Order]}))
+    run(lambda m: m.t.update(a=Order("pen")))
+    with pytest.raises(CommandError, match=r"Order\.state would not be stored: annotate it"):
+        run(lambda m: setattr(m.t["a"], "state", "paid"))
