@@ -139,7 +139,7 @@ class Shard:
         )  # fmt: skip
         self.stage = Stage(
             host, loop, self.applier, self.reader, self.rows.failures, state, self.availability,
-            self.clocks, self.supervisor, system,
+            self.clocks, self.supervisor, self.resume_log, system,
         )  # fmt: skip
         self._takeover = Takeover(
             host, loop, self.proposer, link, self.roles, self.availability, self.events,

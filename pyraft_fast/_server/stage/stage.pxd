@@ -30,7 +30,7 @@ cdef class Staged(CallTally):
 
 cdef class Stage:
     cdef public object failure, soon, times, _flight, _may_compute, _log_time_ms
-    cdef object _state, _supervisor, _monotonic
+    cdef object _state, _supervisor, _monotonic, _drain_soon
     cdef public bint is_busy
     cdef public dict _queue
     cdef Applier _applier

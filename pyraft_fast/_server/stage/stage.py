@@ -126,7 +126,7 @@ class Stage:
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, applier: Applier, reader: Reader,
         failures: dict[str, int], state: ShardState, availability: Availability, clocks: Clocks,
-        supervisor: CallSupervisor, system: System,
+        supervisor: CallSupervisor, drain_soon: Callable[[], None], system: System,
     ) -> None:  # fmt: skip
         self._host = host
         self._loop = loop
@@ -140,7 +140,7 @@ class Stage:
         self.failure: Callable[[str, BaseException], Any] = lambda name, error: BoundCommand(
             name, str, 1, UNLIMITED, failures
         ).failure(error)
-        self.soon = DeferredCall(loop, self.run)
+        self.soon, self._drain_soon = DeferredCall(loop, self.run), drain_soon
         self.is_busy = False
         self.times: defaultdict[str, Times] = defaultdict(Times)  # by name, with any pinned version
         self._leads = False
@@ -172,7 +172,8 @@ class Stage:
     def _enqueue(self, staged: Staged) -> None:
         self._queue[staged.key] = staged
         self.is_busy = True
-        self.soon()
+        # That ends with `run`. A call may read a key whose SET is answered, but still in the ring.
+        self._drain_soon()
 
     def lead(self, leads: bool) -> None:
         """Set whether consensus leads. Batches are sent again after each change."""

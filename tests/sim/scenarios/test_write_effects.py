@@ -85,8 +85,11 @@ def test_a_write_that_changes_a_key_is_refused_and_changes_nothing(shop, change)
         assert found == ["old", -1, "old", ["old"]]
 
 
-def test_a_write_may_read_keys(shop):
-    assert shop.client().call("shop.look") == ["old"] * 3
+def test_a_write_may_read_keys_that_another_node_has_just_set(shop):
+    for value in ("new", "old"):
+        shop.client(shop.follower()).call("set", "text", value)
+        shop.run(0.002)
+        assert shop.client().call("shop.look") == [value, "old", "old"]
 
 
 def test_another_thread_may_read_the_machine_but_not_change_it(shop):
