@@ -44,17 +44,15 @@ class ProgressLine:
         self._err.flush()
         self._is_shown = True
 
-    def print_line(self, text: str) -> None:
-        """Print a permanent line on the terminal."""
-        if self._err is not None:
+    def print_line(self, text: str, is_needed: bool = False) -> None:
+        """Print a permanent line on the terminal or, if it `is_needed`, wherever output goes."""
+        if (err := self._warnings if is_needed else self._err) is not None:
             self.clear()
-            self._err.write(text + "\n")
+            print(text, file=err, flush=True)
 
     def warn(self, text: str) -> None:
         """Print a warning, even if the output goes to no terminal."""
-        self.clear()
-        if self._warnings is not None:
-            self._warnings.write(f"warning: {text}\n")
+        self.print_line(f"warning: {text}", is_needed=True)
 
     def clear(self) -> None:
         """Erase the progress line."""

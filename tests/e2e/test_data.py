@@ -117,7 +117,8 @@ def end_all(running: list[subprocess.Popen[bytes]]) -> None:
 
 def follow(words: list[str], node: Node, source: redis.Redis) -> None:
     """Changes must be copied while the import follows, and none may be missing at the switch."""
-    process = subprocess.Popen([*PRODUCT, *words], env=ENVIRONMENT, stdout=subprocess.PIPE)
+    pipes = dict.fromkeys(("stdout", "stderr"), subprocess.PIPE)
+    process = subprocess.Popen([*PRODUCT, *words], env=ENVIRONMENT, **pipes)
     ours = node.client()
     before = source.get("text 7")
     try:
@@ -130,9 +131,9 @@ def follow(words: list[str], node: Node, source: redis.Redis) -> None:
         source.delete("more", "gone soon")
         source.set("text 7", before)
         process.send_signal(signal.SIGINT)
-        said, _ = process.communicate(timeout=WAIT_SECONDS)
-        assert process.returncode == 0, said
-        assert b"removed" in said
+        said, rounds = process.communicate(timeout=WAIT_SECONDS)
+        assert process.returncode == 0, (said, rounds)
+        assert b"removed" in said and b"keys checked" in rounds
         assert not ours.exists("more", "gone soon")
     finally:
         process.kill()

@@ -122,8 +122,8 @@ def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal
         return Refusal(
             REFUSED_CLUSTER,
             f"node {me.nid} at {me.addr} belongs to a different cluster ({me.cluster:016x}) than "
-            f"node {caller.nid} ({caller.cluster:016x}); node {caller.nid} can join it after its "
-            "folder is emptied",
+            f"node {caller.nid} ({caller.cluster:016x}); see with `pyraft-fast status` which of "
+            "the two has your data, and only then empty the other's folder and start it with -e",
         )
     if hello.is_outdated:
         return Refusal(

@@ -17,6 +17,7 @@ from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.frames import FrameType, Request
 from pyraft_fast._consensus.transport.handshake import REFUSED_UNPROVEN, ServerHandshake, Unproven
 from pyraft_fast._consensus.transport.identity import (
+    REFUSED_CLUSTER,
     REFUSED_OLD,
     REFUSED_RELEASE,
     REFUSED_TWICE,
@@ -238,7 +239,7 @@ class _Accepted(asyncio.BufferedProtocol):
         self.entry.check(hello.caller.nid, hello.to_nid)
         refusal = self._host.judge(hello)
         if refusal is not None:
-            if refusal.code in (REFUSED_OLD, REFUSED_TWICE):
+            if refusal.code in (REFUSED_OLD, REFUSED_TWICE, REFUSED_CLUSTER):
                 self._server.complain(f"link from {self.address} refused: {refusal.reason}")
             elif refusal.code == REFUSED_RELEASE:
                 self._server.turned_away(refusal.reason)

@@ -135,6 +135,8 @@ class Connection(Origin):
             value = row.perform(self, words)
             if isinstance(value, HandlerError):  # it may have queued a write, or blocked for ever
                 self.abort()
+                if not self.front.proposer.is_intact():
+                    raise value.__cause__ or value
                 return
         else:
             value = self.front.reader.run_alone(self, row, words)

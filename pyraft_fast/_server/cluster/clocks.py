@@ -112,7 +112,8 @@ class Clocks:
         if not self._follows_wall:
             if self._leads:
                 self._judge()
-            self._warn_about_skew()
+            if self._loop.time() >= self._stale_until:
+                self._warn_about_skew()
 
     def _judge(self) -> None:
         """On the leader: correct the cluster's time if a majority disagrees with it."""

@@ -45,6 +45,7 @@ class Siblings:
             for other in range(settings.group_count)
             if other != number
         }
+        self._number = number
         self._obstacles = dict.fromkeys(self.addresses, "it has not answered yet")
 
     def _with_slots(self) -> list[int]:
@@ -69,6 +70,12 @@ class Siblings:
         for group in self._with_slots():
             if obstacle := self._obstacles[group]:
                 return f"this machine's node of group {group} is not ready: {obstacle}"
+        for group in {claim.owner for claim in self._topology.claims} - {*self.addresses}:
+            report, step = self._topology.reports.get(group), (group - self._number) * PORT_STEP
+            host, port = parse_address(self._replica.settings.addr)
+            for member in report.members if report and step else ():
+                if member.address == str(Address(host, port + step)) and member.id in report.down:
+                    return f"group {group} has a node on this machine, but --groups leaves it out"
         return ""
 
     def check_stop(self) -> Future:

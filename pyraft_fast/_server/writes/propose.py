@@ -126,6 +126,11 @@ class Proposer:
             self._note_calls(batch, offset, words)
         self._close_full(batch)
 
+    def is_intact(self) -> bool:
+        """False if `write` was cut short. Later answers would go to the wrong clients."""
+        origins = [op for op in self.open.ops if isinstance(op, Origin)]
+        return len(origins) == len(self.open.commands)
+
     def _note_calls(self, batch: OpenBatch, offset: int, words: Words) -> None:
         """Record what a command needs from the stage."""
         name = words[0]

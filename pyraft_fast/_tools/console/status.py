@@ -55,9 +55,10 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     info = _parse(text)
     if "raft_role" not in info:
         raise RaftException(f"the server at {member} is not a pyraft-fast node")
-    # A node that is cut off, removed or stuck cannot speak for the others.
-    for other in named.members[named.members.index(member) + 1 :]:
-        if info["raft_ready"] != "1" and _raft_info(named, str(other)).get("raft_ready") == "1":
+    later = named.members[named.members.index(member) + 1 :]
+    listed = {at: _raft_info(named, str(at)) for at in later}
+    for other in listed:  # a node that is cut off, removed or stuck cannot speak for the others
+        if info["raft_ready"] != "1" and listed[other].get("raft_ready") == "1":
             member, info = other, _parse(ask(named, other, "INFO"))
     if info["raft_leader_addr"] and info["raft_role"] != "leader":
         with contextlib.suppress(RaftException):  # it may be out of our reach
@@ -78,6 +79,10 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     infos[me] = info
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
+    for other, theirs in () if groups else listed.items():
+        if theirs.get("raft_ready") == "1" and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
+            status["problems"].append(f"{other} belongs to another cluster, and has other data")
+            status["health"] = status["health"].replace("healthy", "degraded")
     return status
 
 

@@ -144,19 +144,19 @@ def _copy_server(
         progress.show(f"{done:,} of {total:,} keys", done, total)
 
     copier = Copier(source, target, on_progress)
-    removed = _round(copier, progress)[0].removed
+    removed = _round(copier, progress, args.follow)[0].removed
     if args.delete:
         removed += _remove_others(copier.find_others(), target, progress)
     if not args.follow:
         return removed
     switch = Switch()
-    progress.print_line("Press Ctrl-C when nothing writes to the source any more.")
+    progress.print_line("Press Ctrl-C when nothing writes to the source any more.", is_needed=True)
     seconds = PAUSE_SECONDS
     is_last = False
     while not is_last:
         switch.wait(max(PAUSE_SECONDS, seconds))
         is_last = switch.is_asked  # the final round must start after Ctrl-C to see every write
-        count, seconds = _round(copier, progress)
+        count, seconds = _round(copier, progress, True)
         removed += count.removed
     return removed
 
@@ -180,13 +180,14 @@ def _remove_others(others: UncopiedKeys, target: ImportTarget, progress: Progres
     return len(others.absent)
 
 
-def _round(copier: Copier, progress: ProgressLine) -> tuple[Count, float]:
+def _round(copier: Copier, progress: ProgressLine, follows: bool) -> tuple[Count, float]:
     began = time.monotonic()
     count = copier.round()
     seconds = time.monotonic() - began
     progress.print_line(
         f"{time.strftime('%H:%M:%S')}  {count.keys:,} keys checked, {count.sent:,} written, "
-        f"{count.removed:,} removed in {seconds:.1f} s"
+        f"{count.removed:,} removed in {seconds:.1f} s",
+        is_needed=follows,
     )
     return count, seconds
 

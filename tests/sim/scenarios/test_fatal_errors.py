@@ -9,6 +9,7 @@ import pytest
 
 from pyraft_fast._ipc import pipe
 from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.writes.propose import Proposer
 from tests.sim.cluster import Cluster
 
 
@@ -108,3 +109,16 @@ def test_a_client_is_disconnected_if_its_command_fails_after_blocking_it(cluster
     monkeypatch.setattr(Connection, "block", fail)
     client.send("acl", "setuser", "clerk", "on")
     cluster.run_until(lambda: client.is_closed)
+
+
+def test_a_node_stops_at_once_if_a_command_is_left_half_queued(cluster, monkeypatch):
+    def fail(proposer, batch):
+        monkeypatch.undo()
+        raise MemoryError
+
+    node = cluster.leader()
+    client, node.was_surprised = cluster.client(node), True
+    monkeypatch.setattr(Proposer, "_first", fail)
+    client.send("watch", "key")
+    cluster.run_until(lambda: not node.is_up)
+    assert "the serving thread has failed: MemoryError" in node.fatal

@@ -172,6 +172,7 @@ def test_status_prefers_a_listed_node_that_is_ready(monkeypatch: pytest.MonkeyPa
         is_removed = member.port == 1
         return (
             f"raft_node_id:{member.port}\nraft_ready:{int(not is_removed)}\nraft_term:2\n"
+            "raft_cluster_id:7\n"
             f"raft_role:{'removed' if is_removed else 'leader'}\nraft_voters:2\n"
             f"raft_leader_id:{'' if is_removed else 2}\nraft_leader_addr:"
         )
@@ -180,3 +181,17 @@ def test_status_prefers_a_listed_node_that_is_ready(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(status, "ask", ask)
     monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
     assert status.fetch(named)["health"] == "healthy"
+
+
+def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch: Any) -> None:
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        fields = ("node_id", "voters", "leader_id", "cluster_id", "term")
+        lines = ["raft_ready:1", "raft_role:leader", "raft_leader_addr:"]
+        return "\n".join(lines + [f"raft_{name}:{member.port}" for name in fields])
+
+    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in (1, 2)])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    found = status.fetch(named)
+    assert found["health"] == "degraded"
+    assert found["problems"] == ["127.0.0.1:2 belongs to another cluster, and has other data"]

@@ -169,6 +169,7 @@ def test_a_refusal_names_the_other_cluster() -> None:
     refusal = judge_hello(ME, Hello(CALLER._replace(cluster=6), "n1", 11), ())
     assert refusal is not None
     assert "belongs to a different cluster" in refusal.reason
+    assert "which of the two has your data" in refusal.reason, "the caller may be the right one"
 
 
 def test_a_greeting_survives_the_wire() -> None:

@@ -96,6 +96,11 @@ def test_a_rebooted_machine_follows_the_clocks_of_the_others() -> None:
     assert leader.clock[-1] == (False, HOUR + 3) and not leader.shifts
 
 
+def test_a_downtime_that_has_just_been_added_is_not_blamed_on_a_clock() -> None:
+    leader = Leader({}, clock_is_sure=False, clock_shift_ms=HOUR)
+    assert leader.clock[-1] == (False, HOUR) and not leader.warned
+
+
 def test_without_a_majority_it_waits_a_moment_and_serves_then() -> None:
     leader = Leader({"2": HOUR}, clock_is_sure=False)
     leader.clocks.voters = 3
