@@ -76,6 +76,10 @@ class MachineVersions:
         """Why machines cannot be used on this node, for its log."""
         return []
 
+    def needing(self, nid: str) -> list[str]:
+        """The machines whose data fit the program of this node, and of no other."""
+        return []
+
     def warnings(self) -> list[str]:
         """Other differences between the stored state and the program, for the node's log."""
         return []

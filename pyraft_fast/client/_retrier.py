@@ -55,7 +55,7 @@ class RetrierHost(Protocol):
 
     @property
     def engine(self) -> Any:
-        """Has `submit(words)`, which returns a future."""
+        """Has `submit(words)`, which returns a future, and `in_handler()`."""
 
     @property
     def machines(self) -> Machines:
@@ -119,6 +119,9 @@ class Retrier:
         newest = self.node.machines.versions.lineages[words[0].partition(".")[0]].newest
         method = newest.methods[words[0]]
         kind = kind_of(newest.shape.kind, method)
+        if method.is_write and self.node.engine.in_handler():
+            refused: Future = self.node.engine.submit(words)  # a later attempt would pass
+            return refused
         retry = Retry(self, words, kind, timeout)
         if _needs_place(kind):
             with self._lock:

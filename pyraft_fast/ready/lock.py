@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from pyraft_fast._platform import steady_seconds
-from pyraft_fast.errors import ClusterDown, Loading, RaftException, TryAgain, Uncertain
+from pyraft_fast.errors import ClusterDown, ConfigError, Loading, RaftException, TryAgain, Uncertain
 from pyraft_fast.ready.locks import Locks
 
 PASSING: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # temporary, e.g. during an election
@@ -41,6 +41,9 @@ class Lock:
     def __init__(
         self, cluster: Any, name: str, lease: float = 10, wait: float | None = None
     ) -> None:
+        if not lease > 0:
+            raise ConfigError(f"a lease must be longer than 0 seconds, not {lease!r}")
+        self._in_use = threading.Lock()
         self.name, self.lease, self.wait = name, lease, wait
         self.token = 0  # higher than that of any earlier holder
         self._cluster = cluster
@@ -59,6 +62,8 @@ class Lock:
     # For threads
 
     def __enter__(self) -> Lock:
+        if hasattr(type(self._cluster), "__aenter__") and not hasattr(self._cluster, "sync"):
+            raise TypeError("this client is for coroutines: write `async with Lock(...)`")
         self._begin(getattr(self._cluster, "sync", self._cluster))
         try:
             while not self._is_known:
@@ -127,9 +132,10 @@ class Lock:
     # For both
 
     def _begin(self, cluster: Any) -> None:
-        if self._owner:
+        locks = cluster[Locks]
+        if not self._in_use.acquire(blocking=False):
             raise RuntimeError(f"lock {self.name!r} is in use: make a Lock for each block of code")
-        self._locks, self._owner, self.token = cluster[Locks], uuid.uuid4().hex, 0
+        self._locks, self._owner, self.token = locks, uuid.uuid4().hex, 0
         self._is_known = False
         self._patient_until = math.inf if self.wait is None else steady_seconds() + self.wait
 
@@ -155,5 +161,6 @@ class Lock:
 
     def _end(self, is_fine: object) -> None:
         self._owner, self._until = "", 0.0
+        self._in_use.release()
         if not is_fine:
             raise LockLost(f"lock {self.name!r} was not renewed within {self.lease} s")

@@ -114,7 +114,8 @@ class Schedule(Machine):
         that summer time skips or repeats, it does not equal the same instant in another zone.
         """
         is_named = not isinstance(run.due.tzinfo, timezone | None)
-        if is_named and self._work.store.level >= rules.ZONED_SCHEDULES:
+        is_naive = run.every is not None and run.due.tzinfo is None  # it counts as local time
+        if (is_named or is_naive) and self._work.store.level >= rules.ZONED_SCHEDULES:
             exact = run.due.astimezone(timezone.utc)
             if (run.every or 0) % DAY_SECONDS or exact != run.due:
                 run.due = exact

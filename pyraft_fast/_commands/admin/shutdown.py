@@ -16,6 +16,11 @@ def shut_down_safely(node: AdminHost) -> Future:
     def decide(asked: Future) -> None:
         status = asked.value
         error = objection(node.nid, status) if isinstance(status, dict) else status
+        if error is None and (names := node.machines.versions.needing(node.nid)):
+            error = TryAgain(
+                f"only this node's program fits the data of {', '.join(names)}; see `pyraft-fast "
+                "status`. SHUTDOWN stops it anyway"
+            )
         answer.set(True if error is None else error)
         if error is None:
             node.shutdown()

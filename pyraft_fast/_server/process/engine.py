@@ -418,6 +418,11 @@ class Engine:
             return remote.submit([*words], offset)
         return self.submit_here(words, offset)
 
+    def in_handler(self) -> bool:
+        """Whether this thread is running a command."""
+        service = self._service
+        return bool(service and (service.handling if self.in_loop() else self.in_direct_read()))
+
     def submit_read(self, words: Words, level: ReadLevel | None, may_wait: bool) -> Future:
         """Run a machine's read at `level`, or at the node's. If it can, it runs in this thread."""
         service = self._service

@@ -14,6 +14,7 @@ from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._server.sharding.gossip import POLL_SECONDS, member_id
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
+from pyraft_fast._server.sharding.topology import Report
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
@@ -70,12 +71,13 @@ class Siblings:
         for group in self._with_slots():
             if obstacle := self._obstacles[group]:
                 return f"this machine's node of group {group} is not ready: {obstacle}"
+        host, port = parse_address(self._replica.settings.addr)
         for group in {claim.owner for claim in self._topology.claims} - {*self.addresses}:
-            report, step = self._topology.reports.get(group), (group - self._number) * PORT_STEP
-            host, port = parse_address(self._replica.settings.addr)
-            for member in report.members if report and step else ():
-                if member.address == str(Address(host, port + step)) and member.id in report.down:
-                    return f"group {group} has a node on this machine, but --groups leaves it out"
+            report = self._topology.reports.get(group) or Report([])
+            here = str(Address(host, port + (group - self._number) * PORT_STEP))
+            down = [member.address for member in report.members if member.id in report.down]
+            if group != self._number and here in down:
+                return f"group {group} has a node on this machine, but --groups leaves it out"
         return ""
 
     def check_stop(self) -> Future:

@@ -106,7 +106,14 @@ class LoopRun:
             try:
                 await self._call()
                 return
-            except Exception:
+            except asyncio.CancelledError:  # perhaps only of a helper that the task has awaited
+                if getattr(self._running, "cancelling", lambda: True)():  # from Python 3.11 on
+                    raise
+                _log_failure(self.title, seconds)
+            except (Exception, SystemExit) as error:
+                is_main = threading.current_thread() is threading.main_thread()
+                if is_main and isinstance(error, SystemExit):  # elsewhere it ends only the loop
+                    raise
                 _log_failure(self.title, seconds)
             await asyncio.sleep(seconds)
 
@@ -132,7 +139,9 @@ class ThreadRun:
                 try:
                     self._call()
                     return
-                except Exception:
+                except (Exception, SystemExit) as error:
+                    if isinstance(error, SystemExit) and not error.code:  # like a return
+                        return
                     _log_failure(self.title, seconds)
                 if self._ending.wait(seconds):
                     return

@@ -226,7 +226,8 @@ class Versions:
         if machines != self.mine.machines:
             self.mine = self.mine._replace(machines=machines)
             self.announce()
-        for conflict in self.machines.conflicts():
+        is_loaded = self.is_current or self.host.store.level >= LEVEL_MIN  # the level comes last
+        for conflict in self.machines.conflicts() if is_loaded else ():
             self._warn(f"{conflict}. Its commands are refused")
         for warning in self.machines.warnings():
             self._warn(warning)

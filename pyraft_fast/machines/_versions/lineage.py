@@ -528,6 +528,8 @@ class Lineage:
         # While this machine is rolled out, an unchanged caller names its new class on some nodes
         # and its old class on others. All of them must run the old one.
         least = min(wanted, caller.entry.needs.get(self.name, 1))
+        if transaction.command.endswith(".migrate") and transaction.store.level >= LEVEL_MIN:
+            least = wanted  # or a converter of this machine would convert its cents once more
         if not least <= active <= wanted or active not in self.releases:
             raise TryAgain(
                 f"'{transaction.command}' was not executed: it calls version {wanted} of "

@@ -85,6 +85,15 @@ class Registry(MachineVersions):
             if lineage.conflict and not lineage.next
         ]
 
+    def needing(self, nid: str) -> list[str]:
+        notes = self.cluster.machine_offers()
+        fit = {
+            name: [at for at in notes if any(o.is_usable for o in notes[at].get(name, {}).values())]
+            for name in self.lineages
+            if all(name in note for note in notes.values())
+        }
+        return [name for name, nids in fit.items() if nids == [nid] and len(notes) > 1]
+
     def warnings(self) -> list[str]:
         databases = self._transaction.databases
         unclaimed = databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*OURS}
@@ -100,6 +109,12 @@ class Registry(MachineVersions):
             for name, lineage in self.lineages.items()
             for field in lineage.entry.removed
             if "." not in field and field not in lineage.newest.schema
+        ]
+        found += [
+            f"{name}.migrate never runs, because its class has version 1; give it a higher one, or "
+            "fill a new machine from the `migrate` of another"
+            for name, lineage in self.lineages.items()
+            if lineage.newest.version == 1 and "migrate" in vars(lineage.newest.shape.kind)
         ]
         return found + [
             f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
@@ -119,8 +134,9 @@ class Registry(MachineVersions):
         return ""
 
     def in_order(self) -> list[Lineage]:
-        """The machines, with those last that wait for another."""
-        return sorted(self.lineages.values(), key=lambda lineage: bool(lineage.awaited()))
+        """The machines, with those last that wait for another, or whose `migrate` may call one."""
+        lineages = self.lineages.values()
+        return sorted(lineages, key=lambda one: (bool(one.awaited()), one.newest.has_migrate))
 
     def watch_timers(self, changed: Callable[[], object]) -> None:
         self._transaction.on_timers = changed

@@ -140,3 +140,67 @@ def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
         assert len(cluster.running()) == len(cluster.nodes) - (mistake is crash)
         assert "its migration failed" in cluster.client().info()["raft_migrations_failed"]
         assert cluster.client().call("shop.put", "c", "d") == ["c", "d"]
+
+
+class Fees(Machine):
+    euros: int = 7
+
+    @write
+    def touch(self) -> None:
+        self.euros = 7
+
+
+class Bills(Machine):
+    amounts: dict[str, int]
+
+    @write
+    def charge(self, key: str, amount: int) -> None:
+        self.amounts[key] = amount
+
+    @read(since=1)
+    def all(self) -> list[int]:
+        return [*self.amounts.values()]
+
+
+class BillsInCents(Bills, name="bills", version=2, earlier=[Bills]):
+    @converts("amounts")
+    @staticmethod
+    def to_cents(old: int) -> int:
+        return old * 100
+
+
+class NoFees(Fees, name="fees", version=2, earlier=[Fees]):
+    def migrate(self, version: int) -> None:
+        self.other(BillsInCents).charge("fee", self.euros * 100)
+
+
+def test_a_migrate_waits_for_the_migration_of_the_machine_that_it_calls(monkeypatch):
+    monkeypatch.setattr(SnapshotScheduler, "save_copy", lambda it, saved, _: it.want(saved, None))
+    with Cluster(1, machines=[Fees, Bills]) as cluster:
+        cluster.client().call("fees.touch")
+        cluster.client().call("bills.charge", "old", 1)
+        cluster.restart(cluster.leader(), machines=[NoFees, BillsInCents])
+        cluster.run(5)
+        assert cluster.client().call("bills.all") == [100, 700]
+
+
+def test_a_migrate_of_version_1_is_reported():
+    class Forgetful(Fees, name="fees"):
+        def migrate(self, version: int) -> None: ...
+
+    with Cluster(1, machines=[Forgetful]) as cluster:
+        assert "fees.migrate never runs" in cluster.leader().log
+
+
+def test_the_last_node_whose_program_fits_the_data_is_not_shut_down():
+    class Retyped(Bills, name="bills"):
+        amounts: dict[str, list[str]]
+
+    with Cluster(machines=[Bills]) as cluster:
+        leader = cluster.leader()
+        cluster.client().call("bills.all")
+        for node in cluster.followers():
+            cluster.wait_ready(cluster.restart(node, machines=[Retyped]))
+        cluster.client(leader).call("bills.charge", "a", 1)
+        cluster.run(2.5)
+        assert "only this node's program" in cluster.client(leader).send("raft", "shutdown").error

@@ -12,7 +12,7 @@ import pytest
 
 from pyraft_fast import RaftNode
 from pyraft_fast.client import AsyncClient, Client
-from pyraft_fast.errors import ClusterDown
+from pyraft_fast.errors import ClusterDown, ConfigError, RaftException
 from pyraft_fast.ready import Lock, LockLost, Locks, NotFree
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.staged import Staged
@@ -225,3 +225,22 @@ def test_a_lock_outlives_an_outage_of_a_test_cluster() -> None:
         assert locks.take("backup", "bob", 3) is None
         cluster.pass_time(2)
         assert locks.take("backup", "bob", 3) == 2
+
+
+def test_a_lock_refuses_what_could_never_hold() -> None:
+    with pytest.raises(ConfigError, match="longer than 0 seconds"):
+        Lock(None, "a", lease=0)
+    with pytest.raises(TypeError, match="async with"):
+        Lock(AsyncClient("127.0.0.1:1"), "a").__enter__()
+
+
+def test_a_write_cannot_send_another_by_retrying(tmp_path: Path) -> None:
+    def handler(node: RaftNode, words: list[str]) -> None:
+        node.retrying(5).sync[Locks].take("a", "ann")
+
+    with started(tmp_path, Locks) as node:
+        node.worker.handler["plain"] = [handler, "we", 0, 0]
+        with pytest.raises(RaftException) as refusal:
+            node.request("plain", strict=True)
+        assert "must not wait" not in str(refusal.value), "then it has been sent"
+        assert node.sync[Locks].take("a", "bob") == 1
