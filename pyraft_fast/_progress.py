@@ -48,7 +48,7 @@ class ProgressLine:
         """Print a permanent line on the terminal or, if it `is_needed`, wherever output goes."""
         if (err := self._warnings if is_needed else self._err) is not None:
             self.clear()
-            print(text, file=err, flush=True)
+            err.write(text + "\n")
 
     def warn(self, text: str) -> None:
         """Print a warning, even if the output goes to no terminal."""

@@ -318,8 +318,12 @@ class Future(AwaitableCall[Any]):
     def _call(self, callback: Callable[[Future], object]) -> None:
         try:
             callback(self)
-        except Exception:
-            logger.exception("callback of a future failed: %r", callback)
+        except Exception as error:
+            if _is_serving(error) and (loop := asyncio._get_running_loop()) is not None:
+                # Its work is half done, so the node must stop, as for any other of its callbacks.
+                loop.call_exception_handler({"message": "a callback failed", "exception": error})
+            else:
+                logger.exception("callback of a future failed: %r", callback)
 
     def __await__(self) -> Generator[Any, None, Any]:
         """Wait inside a coroutine, in any event loop."""
@@ -380,3 +384,10 @@ def in_thread(function: Callable[[], Any], name: str) -> Future:
 
     threading.Thread(target=run, name=name, daemon=True).start()
     return done
+
+
+def _is_serving(error: Exception) -> bool:
+    """Whether an error that `Future._call` has caught comes from the serving side's own code."""
+    trace = error.__traceback__ and error.__traceback__.tb_next
+    module = str(trace.tb_frame.f_globals.get("__name__")) if trace else ""
+    return module.startswith("pyraft_fast._server.")

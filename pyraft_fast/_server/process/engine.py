@@ -498,7 +498,7 @@ class Engine:
         verdict = service.front.gate.admit(HANDLER, None if row is None else row.whole, call.words)
         if verdict is not None:
             call.finish(verdict)
-        elif not row.write:  # runs inside the calling handler
+        elif not row.whole.write:  # runs inside the calling handler
             value = row.perform(self._host, call.words)
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
         elif self._host.store.tracker.copier is not None:

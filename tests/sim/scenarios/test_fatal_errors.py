@@ -9,6 +9,7 @@ import pytest
 
 from pyraft_fast._ipc import pipe
 from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.writes.propose import Proposer
 from tests.sim.cluster import Cluster
 
@@ -122,3 +123,15 @@ def test_a_node_stops_at_once_if_a_command_is_left_half_queued(cluster, monkeypa
     client.send("watch", "key")
     cluster.run_until(lambda: not node.is_up)
     assert "the serving thread has failed: MemoryError" in node.fatal
+
+
+def test_an_error_in_the_callback_of_a_request_stops_the_node(cluster, monkeypatch):
+    def fail(clocks, status):
+        monkeypatch.undo()
+        raise MemoryError
+
+    for node in cluster.nodes:
+        node.was_surprised = True
+    monkeypatch.setattr(Clocks, "update_status", fail)
+    cluster.run_until(lambda: len(cluster.running()) < len(cluster.nodes))
+    assert any("the serving thread has failed: MemoryError" in one.fatal for one in cluster.nodes)
