@@ -126,7 +126,7 @@ _KEYS: Final = Keys(behind=lambda words: _place("STREAMS", words))
 def _last_id(store: Store, value: Stream | None, word: Any) -> int:
     """The id after which XREAD reads. `$` means the current last id, and `+` the last entry."""
     if word == "+" and store.allows(rules.LAST_ENTRY):
-        return int(value.entries.blocks[-1][-1][0]) - 1 if value else 0
+        return int(value.entries.blocks[-1][-1][0]) - 1 if value is not None and len(value) else 0
     if word == "$":
         return 0 if value is None else value.last_id
     if word == ">":
