@@ -40,7 +40,7 @@ def check_time(value: time) -> None:
 
 
 def own_member(value: Enum, classes: Iterable[Any]) -> Enum:
-    """What a member of another enum means. Its name counts first, as `auto()` may renumber it."""
+    """Translate a member of another enum, by name if possible, since `auto()` may renumber it."""
     for member in (m for cls in classes if issubclass(cls, Enum) for m in cls.__members__.values()):
         if value.name in type(member).__members__:
             return cast(Enum, type(member)[value.name])
