@@ -390,4 +390,4 @@ def _is_serving(error: Exception) -> bool:
     """Whether an error that `Future._call` has caught comes from the serving side's own code."""
     trace = error.__traceback__ and error.__traceback__.tb_next
     module = str(trace.tb_frame.f_globals.get("__name__")) if trace else ""
-    return module.startswith("pyraft_fast._server.")
+    return module.startswith(("pyraft_fast._server.", "pyraft_fast._commands."))

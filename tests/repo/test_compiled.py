@@ -46,13 +46,19 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
     "tests/sim/scenarios/test_distance.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_fatal_errors.py": [
         "test_a_client_is_disconnected_",
+        "test_a_node_stops_at_once_if_a_command_is_left_half_queued",
+        "test_a_snapshot_is_sent_although_",
         "test_an_entry_",
         "test_consensus_is_not_",
     ],
     "tests/sim/scenarios/test_mixed_settings.py": ["test_a_lease_rests_only_on_what_was_promised"],
     "tests/sim/scenarios/test_loans.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_removal.py": ["test_the_simulator_catches_"],
-    "tests/sim/scenarios/test_safeguards.py": ["test_a_scenario_catches_"],
+    "tests/sim/scenarios/test_safeguards.py": [
+        "test_a_scenario_catches_",
+        "test_the_product_is_safe_when[a_former_leader_computes_by_a_clock_that_is_ahead]",
+    ],
+    "tests/sim/scenarios/test_waiting.py": ["test_a_client_that_was_refused_and_left_"],
     "tests/sim/scenarios/test_subscribing.py": [
         "test_a_node_without_a_leader_delivers_what_it_still_applies[True]"
     ],

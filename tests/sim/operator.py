@@ -79,7 +79,7 @@ class Operator:
         if raft.log.stable > leader.raft.log.commit:
             return False  # its acknowledgement may be about to reach the leader
         others = [other for other in self.machines() if other is not machine]
-        if any(other.disk.traps or other.is_told_to_stop for other in others):
+        if any(one.disk.traps or one.disk.failures or one.is_told_to_stop for one in others):
             return False  # it will forget what it has seen
         return all(self._has_seen(other, machine) for other in others)
 

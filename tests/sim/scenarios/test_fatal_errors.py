@@ -7,6 +7,7 @@ import os
 
 import pytest
 
+from pyraft_fast._commands.acl.user import User
 from pyraft_fast._ipc import pipe
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.cluster.clocks import Clocks
@@ -135,3 +136,17 @@ def test_an_error_in_the_callback_of_a_request_stops_the_node(cluster, monkeypat
     monkeypatch.setattr(Clocks, "update_status", fail)
     cluster.run_until(lambda: len(cluster.running()) < len(cluster.nodes))
     assert any("the serving thread has failed: MemoryError" in one.fatal for one in cluster.nodes)
+
+
+def test_an_error_in_a_command_that_has_waited_leaves_no_client_waiting(cluster, monkeypatch):
+    def fail(user, rule, knows):
+        monkeypatch.undo()
+        raise MemoryError
+
+    node = cluster.follower()
+    node.was_surprised = True
+    monkeypatch.setattr(User, "change", fail)
+    client = cluster.client(node)
+    client.send("acl", "setuser", "clerk", "on")
+    cluster.run_until(lambda: client.is_closed)
+    assert "the serving thread has failed: MemoryError" in node.fatal
