@@ -30,6 +30,7 @@ cdef class MachineTransaction:
     cdef public list captured
     cdef public object unknown
     cdef readonly bint has_unknown
+    cdef list fetched
     cdef Purpose fetching
     cdef public object savepoint
     cdef public object decimals

@@ -97,6 +97,7 @@ class MachineTransaction:
         self.captured: list[Any] | None = None  # what the call that it runs has changed
         self.unknown = UnknownFields()
         self.has_unknown = False  # the running write has fetched such fields
+        self.fetched: list[Any] = []  # its types and values before that, which had none
         self.fetching = noting()
         self.savepoint: Any = None  # while an inner call runs
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
@@ -131,6 +132,8 @@ class MachineTransaction:
         if self.has_unknown:
             self.has_unknown = False
             self.unknown.clear()
+        if self.fetched:
+            self.fetched.clear()
         if self.assignments is not None:
             self.assignments.undo()
             self.assignments = None
@@ -176,6 +179,8 @@ class MachineTransaction:
     def note_unknown(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
         """The running write has made a value from data that may have fields of another release."""
         self.has_unknown = True
+        while self.fetched:
+            self.unknown.note_plain(*self.fetched.pop())
         self.unknown.note(place, form, data, value)
 
     def overlay_of(self, title: str) -> Overlay:
@@ -337,8 +342,10 @@ class StoreView:
         if self.overlay is None:
             if notes.lacks_generated and self.is_incomplete and form.has_generated:
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
-        elif notes.has_unknown:  # only a newer release knows them, and a write must keep them
+        elif notes.has_unknown or (self.transaction.has_unknown and form.classes):
             self.transaction.note_unknown((self.title, name), form, decode(stored), value)
+        elif form.classes:  # it must not get the unknown fields of a value that is fetched later
+            self.transaction.fetched.append((form, value))
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
         return value

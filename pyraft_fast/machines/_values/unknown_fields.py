@@ -4,7 +4,7 @@ Release 2 adds `note` to `Order`, and release 1 still runs on the leader, or is 
 it ships an order, the note must stay. So a write remembers such fields for each object that it
 fetches. An object that it stores gets those of the first of these that exists:
 
-1. the same object;
+1. the same object, even if that had none;
 2. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE;
 3. an object of its class with equal known fields, which the value no longer has, as after a copy.
 
@@ -16,7 +16,10 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, NamedTuple
+
+from msgspec import ValidationError
 
 from pyraft_fast.machines._values.codecs import (
     ENCODE,
@@ -107,6 +110,11 @@ class UnknownFields:
         for record in records:
             self._by_object[id(record.value)] = record
             self._by_contents[record.contents].append(record)
+
+    def note_plain(self, form: ValueType, value: Any) -> None:
+        """Remember the objects of a value that had no unknown fields, and may have changed."""
+        with suppress(ValidationError, TypeError, ValueError, OverflowError):  # not valid yet
+            self.note(None, form, decode(form.keep(value)), value)
 
     def restore(self, place: Any, form: ValueType, data: Any, value: Any) -> Any:
         """Add unknown fields to the decoded data of a value that replaces the one at `place`."""

@@ -43,6 +43,13 @@ def test_unknown_fields_follow_objects_and_copies_but_not_positions(lines: list[
     play(program(value="R", classes=MEMBER), [*steps, ("release", 2)])
 
 
+@pytest.mark.parametrize("line", ["m.a['x'], m.a['y'] = m.a['y'], m.a['x']", "m.a['x'] = m.a['y']"])
+@pytest.mark.parametrize("record", [MEMBER, MEMBER.replace("dataclass", "dataclass(frozen=True)")])
+def test_a_moved_record_does_not_get_the_unknown_fields_of_the_one_that_it_replaces(record, line):
+    steps = [("release", 2), ("put", "'x', R('ann', 7)"), ("release", 1), ("put", "'y', R('bob')")]
+    play(program(value="R", classes=record), [*steps, ("write", [line]), ("release", 2)])
+
+
 def test_a_record_with_a_named_zone_and_alternatives_that_look_alike_can_be_changed() -> None:
     ticket = "class R(BaseModel):\n    at: datetime\n    due: date | datetime\n    replies: int = 0"
     made = "R(at=datetime(2026, 7, 1, tzinfo=ZoneInfo('Europe/Paris')), due=date.max)"

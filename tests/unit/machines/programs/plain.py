@@ -39,7 +39,8 @@ class PlainTable(dict[Any, Any]):
         self.left: dict[Any, float] = {}
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        self.left.pop(key, None)
+        if not (isinstance(value, dict) and self.get(key) is value):  # looks like `|=`
+            self.left.pop(key, None)
         super().__setitem__(key, value)
 
     def __delitem__(self, key: Any) -> None:
@@ -53,7 +54,8 @@ class PlainTable(dict[Any, Any]):
         return made
 
     def expire(self, key: Any, seconds: float | None) -> None:
-        self[key] = self[key]
+        self.seconds_left(key)
+        self.left.pop(key, None)
         if seconds is not None:
             self.left[key] = seconds
 

@@ -63,7 +63,7 @@ class M(Machine):
         return entry
 """
 MIGRATED: Final = """
-class Migrated(M, name="m", version=2, earlier=[M]):
+class Migrated(M, name="m", version=2, earlier=[M], drops=[]):
     rows: {rows}
     put = write(since=1)(M.put.method)
 """
@@ -228,6 +228,10 @@ class Player:
             assert not advice or "@converts" in advice, f"the refusal gives no advice: {advice}"
             migrated += CONVERTER
         refusal = advice and self._migrate(source + migrated)
+        while path := re.search(r"delete it with drops=\[('.*?')\]$", refusal):
+            assert path[1] not in migrated, f"following the advice does not help: {refusal}"
+            migrated = migrated.replace("drops=[", f"drops=[{path[1]}, ")
+            refusal = self._migrate(source + migrated)
         assert not refusal, f"the advice {advice!r} leads to {refusal!r}"
         kept = "out = [(key, surviving(row), {}) for key, row in m.rows.items()]"
         lines = [*STATE[:4], *STATE[5:], kept.format(last and "field(row, 'renamed')")]
