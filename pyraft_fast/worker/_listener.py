@@ -22,7 +22,7 @@ from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import http_error, is_http, unknown_command
 from pyraft_fast._limits import LEADERLESS_SECONDS_MAX
 from pyraft_fast.errors import HandlerError, Loading, NoPerm, RaftException
-from pyraft_fast.protocol.replies import Map, Status
+from pyraft_fast.protocol.replies import CONTROLS, Map, Status
 from pyraft_fast.protocol.resp import resp_io
 
 logger = logging.getLogger("pyraft_fast.worker")
@@ -31,7 +31,6 @@ CONNECTIONS_MAX: Final = 1024
 _BACKLOG: Final = 128
 _READ_SECONDS: Final = 1.0
 _RETRY_SECONDS: Final = 0.01  # while the gate holds a command
-_CONTROL: Final = ("bypass", "quit", "quit_after_send")
 
 
 class Listener:
@@ -190,7 +189,7 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
                 continue
             caller = caller or WorkerCaller(pio, users)
             reply = _answer(worker, node, caller, spec, words)
-            if not (isinstance(reply, dict) and any(name in reply for name in _CONTROL)):
+            if not isinstance(reply, dict) or CONTROLS.isdisjoint(reply):
                 pio.write(reply)
                 continue
             if "bypass" in reply:

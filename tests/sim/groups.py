@@ -263,6 +263,9 @@ class Pair:
         while self.is_stormy:
             await asyncio.sleep(0.004)
             for group in self.groups:
+                if (leader := group.leader()) is not None and leader.service is not None:
+                    disputed = leader.service.readiness.info()["slots_disputed"]
+                    require(not disputed, "a move raises no alarm", disputed)
                 export = group.state and group.state.export
                 if not export or export.move.phase != FROZEN or (group, export.number) in seen:
                     continue

@@ -69,6 +69,7 @@ _RAFT_LINES: Final = {
     "migrations_failed": "migrations_failed",
     "machines_waiting": "machines_waiting",
     "machines_refused": "machines_refused",
+    "slots_disputed": "slots_disputed",
     "commit_index": "commit_index",
     "applied_index": "index",
     "last_index": "last_index",

@@ -99,6 +99,17 @@ class Topology:
                 slots |= claim.slots
         return slots
 
+    def disputed(self, state: State) -> Slots:
+        """The slots on which a group's log and the map disagree, though they are not moving.
+
+        They have two owners or none, because a log has lost the end of a move.
+        """
+        claimed = self.slots_of(state.number) if state.cluster else state.owned
+        slots = (claimed - state.owned) | (state.owned - claimed)
+        for move in state.unfinished:
+            slots -= move.slots
+        return slots
+
     def group_of(self, node_id: str) -> int | None:
         """The group of a node."""
         for number, report in self.reports.items():

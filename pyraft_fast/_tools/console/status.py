@@ -6,7 +6,6 @@ import contextlib
 import json
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.admin.info import DOWN_MS
@@ -30,6 +29,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_migrations_failed": "the new release cannot take over",
     "raft_machines_waiting": "a node's own calls are refused until all nodes have its release",
     "raft_machines_refused": "a node's program does not fit the data",
+    "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
 ASKED_AT_ONCE: Final = 32
 Info = dict[str, str]
@@ -56,10 +56,11 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     if "raft_role" not in info:
         raise RaftException(f"the server at {member} is not a pyraft-fast node")
     later = named.members[named.members.index(member) + 1 :]
-    listed = {at: _raft_info(named, str(at)) for at in later}
+    listed = _raft_infos(named, [*map(str, later)])
     for other in listed:  # a node that is cut off, removed or stuck cannot speak for the others
         if info["raft_ready"] != "1" and listed[other].get("raft_ready") == "1":
-            member, info = other, _parse(ask(named, other, "INFO"))
+            member = parse_address(other)
+            info = _parse(ask(named, member, "INFO"))
     if info["raft_leader_addr"] and info["raft_role"] != "leader":
         with contextlib.suppress(RaftException):  # it may be out of our reach
             leader = parse_address(info["raft_leader_addr"])
@@ -73,10 +74,8 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     own = [member["address"] for member in status["members"] if member["state"] != "down"]
     parts = [own, *([at for at in group["members"] if at not in group["down"]] for group in groups)]
     me = info.get("raft_node_addr", str(member))
-    others = [*{address for part in parts for address in part} - {me}]
-    with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
-        infos = dict(zip(others, pool.map(partial(_raft_info, named), others), strict=True))
-    infos[me] = info
+    others = [*{address for part in parts for address in part} - {me, *listed}]
+    infos = listed | _raft_infos(named, others) | {me: info}
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
     for other, theirs in () if groups else listed.items():
@@ -86,11 +85,16 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     return status
 
 
-def _raft_info(named: ParsedAddresses, address: str) -> Info:
-    """Ask one member. The result is empty if it is out of our reach."""
-    with contextlib.suppress(RaftException):
-        return _parse(ask(named, parse_address(address), "INFO", "raft"))
-    return {}
+def _raft_infos(named: ParsedAddresses, addresses: list[str]) -> dict[str, Info]:
+    """Ask some members at once. The answer of one that is out of our reach is empty."""
+
+    def ask_one(address: str) -> Info:
+        with contextlib.suppress(RaftException):
+            return _parse(ask(named, parse_address(address), "INFO", "raft"))
+        return {}
+
+    with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
+        return dict(zip(addresses, pool.map(ask_one, addresses), strict=True))
 
 
 def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:

@@ -8,7 +8,8 @@ import re
 import threading
 import zlib
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, MutableMapping
+from collections.abc import Callable, Hashable, Mapping, MutableMapping
+from copy import deepcopy
 from functools import partial
 from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_origin, get_type_hints
 
@@ -105,14 +106,21 @@ class Method(NamedTuple):
 
     @property
     def positional(self) -> Callable[..., Any]:
-        """The function, with all parameters in the order of a command's words."""
+        """The function, with all parameters in the order of a command's words.
+
+        Each call gets its own copy of a default such as `[]`, which must not outlast the command.
+        """
         function, keywords = self.function, self.keywords
         count = 1 + len(self.parameters) - len(keywords)
+        defaults = [one.default for one in self.signature.parameters.values()]
+        is_mutable = not all(isinstance(default, Hashable) for default in defaults)
 
         def call(*args: Any) -> Any:
+            if is_mutable:
+                args += (*deepcopy(defaults[len(args) - 1 : len(self.parameters)]),)
             return function(*args[:count], **dict(zip(keywords, args[count:], strict=False)))
 
-        return call if keywords else function
+        return call if keywords or is_mutable else function
 
     def words(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> list[Any]:
         """A call from Python as the words of a command. Raises TypeError as the method would."""

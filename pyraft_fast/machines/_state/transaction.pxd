@@ -90,6 +90,8 @@ cdef class StoreView:
     @cython.locals(form=ValueType, notes=Purpose)
     cdef _decode(self, str name, stored)
     @cython.locals(form=ValueType)
+    cpdef remember(self, str name)
+    @cython.locals(form=ValueType)
     cpdef assign(self, str name, value)
     cpdef remove(self, str name)
     cpdef check_write(self, str name)

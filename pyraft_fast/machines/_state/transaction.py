@@ -97,7 +97,7 @@ class MachineTransaction:
         self.captured: list[Any] | None = None  # what the call that it runs has changed
         self.unknown = UnknownFields()
         self.has_unknown = False  # the running write has fetched such fields
-        self.fetched: list[Any] = []  # its types and values before that, which had none
+        self.fetched: list[Any] = []  # types and values that it fetched before, and no view holds
         self.fetching = noting()
         self.savepoint: Any = None  # while an inner call runs
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
@@ -178,9 +178,13 @@ class MachineTransaction:
 
     def note_unknown(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
         """The running write has made a value from data that may have fields of another release."""
-        self.has_unknown = True
-        while self.fetched:
-            self.unknown.note_plain(*self.fetched.pop())
+        if not self.has_unknown:  # the values that it fetched before must not pass for new ones
+            self.has_unknown = True
+            for view in self.parts:
+                for name in view.held:
+                    view.remember(name)
+            for pair in self.fetched:
+                self.unknown.note_plain(*pair)
         self.unknown.note(place, form, data, value)
 
     def overlay_of(self, title: str) -> Overlay:
@@ -344,11 +348,18 @@ class StoreView:
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
         elif notes.has_unknown or (self.transaction.has_unknown and form.classes):
             self.transaction.note_unknown((self.title, name), form, decode(stored), value)
-        elif form.classes:  # it must not get the unknown fields of a value that is fetched later
+        elif form.is_fixed and form.classes:
             self.transaction.fetched.append((form, value))
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
         return value
+
+    def remember(self, name: str) -> None:
+        """Add a held value to the transaction's `fetched`, unless the command has set it."""
+        if self.overlay is not None and name in self.held and name not in self.set_names:
+            form = self.codec_of(name)
+            if form.classes:
+                self.transaction.fetched.append((form, self.held[name]))
 
     def unreadable(self, name: str, error: Exception) -> Exception:
         """The error for an item that cannot be decoded."""
@@ -373,6 +384,7 @@ class StoreView:
         if form.is_fixed:
             self.changes[name] = self.kept(form, name, value)
         else:
+            self.remember(name)
             self.changes.pop(name, None)
             self.held[name] = value
             self.set_names.add(name)
@@ -382,6 +394,7 @@ class StoreView:
     def remove(self, name: str) -> None:
         """Remove an item that is there."""
         self.check_write(name)
+        self.remember(name)
         self.held.pop(name, None)
         self.set_names.discard(name)
         self.deadlines.pop(name, None)

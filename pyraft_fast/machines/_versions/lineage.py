@@ -305,15 +305,19 @@ class Lineage:
             found["secrets"], found["withdrawn"] = release.secrets, self._withdrawn(release)
         return found
 
+    def _replaced(self, release: Release) -> list[str]:
+        """The fields that the migration to a class converts or drops."""
+        shape = release.shape
+        return [*shape.steps, *shape.drops] if release.version != self._entry.version else []
+
     def _removed(self, release: Release) -> Schema:
         """The fields whose data stay while a class is in charge that does not declare them."""
-        entry, shape = self._entry, release.shape
+        entry, replaced = self._entry, self._replaced(release)
         removed = dict(entry.removed)
         for name in entry.schema:
             if self.holds(name, entry.schema):
                 removed |= release.evolution(name, entry).removed
         gone = {*release.schema}.union(*(record_fields(*pair) for pair in release.schema.items()))
-        replaced = [*shape.steps, *shape.drops] if release.version != entry.version else []
         return {
             path: described
             for path, described in removed.items()
@@ -322,8 +326,7 @@ class Lineage:
 
     def _withdrawn(self, release: Release) -> dict[str, Labels]:
         """The enum members that stored values may have, though this class lacks them."""
-        entry, shape = self._entry, release.shape
-        replaced = [*shape.steps, *shape.drops] if release.version != entry.version else []
+        entry, replaced = self._entry, self._replaced(release)
         found = {
             name: withdrawn([entry.withdrawn.get(name, {}), entry.labels.get(name, {})], own)
             for name, own in release.labels.items()

@@ -244,3 +244,16 @@ def test_state_that_no_machine_claims_is_reported() -> None:
     assert not Bench(Shop, before=Bench(machine({"n": int})).migrate()).versions.warnings()
     (warning,) = Bench(Shop, before=paid()).versions.warnings()
     assert "state of a machine 'm', which this program does not have" in warning
+
+
+def test_a_mutable_default_of_a_parameter_does_not_outlast_a_command() -> None:
+    class Tags(Machine):
+        @write
+        def add(self, tag: str, tags: list[str] = [], *, more: set[str] = set()):  # noqa: B006
+            tags.append(tag)
+            more.add(tag)
+            return [*tags, *more]
+
+    with Cluster(Tags) as cluster:
+        assert [cluster.command("tags.add", tag) for tag in "ab"] == [["a", "a"], ["b", "b"]]
+        assert cluster[Tags].add("c", ["x"]) == ["x", "c", "c"]
