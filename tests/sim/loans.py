@@ -83,7 +83,8 @@ class Loans:
         require(not lent, "a lender holds back its vote", raft.nid, lent)
 
     def none_runs(self, raft: Raft, rule: str) -> None:
-        holders = self.holders()
+        # A deposed leader that is cut off cannot know the loans of its successor.
+        holders = [holder for holder in self.holders() if holder.term <= raft.term]
         require(not holders, rule, raft.nid, [holder.nid for holder in holders])
 
     def _timing(self, raft: Raft, clock_ms: int) -> None:
