@@ -231,6 +231,11 @@ cdef class KeyTracker:
                 if checked(copy) != <u64>before:
                     refuse_machine(key)
 
+    def check_write(self, what, /):
+        """Raise RuntimeError if a read is running, or another thread owns the data."""
+        if self.refusing() and not self.is_sealed():
+            refuse(what)
+
     cdef object copy_of(self, object key, object value):
         if key not in self.copies:
             copy = self.copier(value)

@@ -108,6 +108,7 @@ class MachineCommand:
         release, transaction, find = self._lineage.releases[version], self._transaction, self.find
 
         def write(node: Any, words: Words) -> Any:
+            transaction.notes.check_write(method.name)  # a read may have looked this function up
             return run.write(node, words)
 
         def read(node: Any, words: Words) -> Any:

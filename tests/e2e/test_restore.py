@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._server.process.restore import restore
 from tests.e2e.cluster import Cluster, Node, eventually
 
 SECONDS = 20.0
@@ -107,3 +108,13 @@ def test_different_files_are_refused_by_name_until_they_are_the_same(
     first.stop()
     first.start(*first.flags[:-1], str(backup))
     await_data(three, key="value")
+
+
+def test_a_node_warns_if_its_folder_was_restored_for_another_id(
+    nodes: Callable[..., Node], backup: Path
+) -> None:
+    node = nodes("1")
+    node.folder.mkdir(exist_ok=True)
+    restore(str(backup), str(node.folder), "2")
+    node.start()
+    eventually(lambda: "restore again with -i 1" in node.text(), what=node.text)

@@ -83,7 +83,7 @@ RELEASED: Final[list[Bug]] = [
             "self._host.engine._service.shard.proposer.write_ahead([REPAIR, *declaration], "
             "__import__('pyraft_fast')._commands.state.agreement.SYSTEM_OFFSET)",
         ),
-        seeds=63,
+        seeds=22,
     ),
     bug(
         "preferred-leader-hangs",
@@ -114,7 +114,7 @@ RELEASED: Final[list[Bug]] = [
         "clock-in-a-handler-costs-a-node",
         "a node stops when a handler has differed on it twice",
         ("_server.repair.repair:Repair._applied", " and not declaration.culprit", ""),
-        seeds=22,
+        seeds=72,
     ),
     bug(
         "crash-travels",

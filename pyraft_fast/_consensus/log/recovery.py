@@ -73,7 +73,7 @@ def scan_folder(settings: Settings, disk: Disk) -> FolderContents:
         raise StartError(
             f"{settings.folder} holds the snapshot {os.path.basename(snapshot.path)} but no log. "
             f"Put the raft_*.log files back, start with -l {snapshot.path} to found a new cluster "
-            "from the snapshot, or move the snapshot away to join a cluster that has the data"
+            "from the snapshot, or move all snapshots away to join a cluster that has the data"
         )
     return FolderContents(log, snapshot, cluster, damaged)
 

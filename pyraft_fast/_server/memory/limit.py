@@ -34,6 +34,7 @@ AHEAD_MAX: Final = 0.2  # the leader makes up for a node that is fuller by up to
 BEHIND_MAX: Final = 0.05  # writes may exceed the limit by this share during eviction,
 BEHIND_BYTES_MAX: Final = 16 * MIB  # plus this much, since a small limit is exceeded quickly
 POSTPONED_MAX: Final = 10  # checks in a row that may wait for the memory of evicted clients
+HANDOVER_SECONDS_MAX: Final = 30.0  # for a node with room to take over from one that won when full
 WARN_AGAIN_SECONDS: Final = 600.0
 
 
@@ -61,6 +62,7 @@ class Memory:
         self._timer: asyncio.TimerHandle | None = None
         self._check_at = 0.0  # when the timer fires
         self._leads = False
+        self._evict_from = 0.0  # the time until which a full leader waits to hand over
         self._footprint = Footprint(host.store, system.memory_bytes)
         self._received: dict[str, tuple[float, float]] = {}  # how much fuller others are, and when
         self._is_removing = False
@@ -76,6 +78,7 @@ class Memory:
         self._leader = leader
         if leads != self._leads:
             self._leads = leads
+            self._evict_from = self._loop.time() + HANDOVER_SECONDS_MAX * self.fill.is_full
             self.check()
 
     def second_passed(self) -> None:
@@ -175,7 +178,7 @@ class Memory:
 
     def _remove(self, share: float) -> None:
         """Evict keys if this node, or a fuller one, is too close to its limit."""
-        if not self._evicts:
+        if not self._evicts or self._will_hand_over():
             return
         share += self._ahead(share)
         if share <= (REMOVE_TO if self._is_removing else REMOVE_FROM):
@@ -188,6 +191,14 @@ class Memory:
             self.uses, self._removed,
         ):  # fmt: skip
             self._check_in(0)  # continue after the next turn, to keep pace with incoming writes
+
+    def _will_hand_over(self) -> bool:
+        """A node that was full when it won must not shrink everyone's data to its own limit."""
+        peers = self._versions.peers
+        if not (self.fill.is_full and peers.members and self._loop.time() < self._evict_from):
+            return False
+        fills = [fill.is_full for fill, _ in peers.fills().values()]
+        return not (fills and all(fills))
 
     def _removed(self) -> None:
         """Called when an eviction command has finished."""

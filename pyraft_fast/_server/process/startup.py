@@ -82,6 +82,11 @@ def doubts(settings: Settings) -> list[str]:
             f"node {nid} has no files in {folder} and starts without data; the folder has files of "
             f"{shown}; to use them, give that id with -i"
         )
+    if (restored := {*names.restored_nids(files)} - {*found}) and nid not in restored:
+        warnings.append(
+            f"{folder} was restored for node {min(restored)}, so node {nid} starts without that "
+            f"data; unless both share the folder, stop all nodes and restore again with -i {nid}"
+        )
     if settings.alone_in_list:
         warnings.append(
             f"the member list names node {nid} itself and nobody else, so it founds a cluster of "

@@ -226,9 +226,7 @@ class Versions:
         if machines != self.mine.machines:
             self.mine = self.mine._replace(machines=machines)
             self.announce()
-        is_loaded = self.is_current or self.host.store.level >= LEVEL_MIN  # the level comes last
-        for conflict in self.machines.conflicts() if is_loaded else ():
-            self._warn(f"{conflict}. Its commands are refused")
+        self._warn_conflicts()
         for warning in self.machines.warnings():
             self._warn(warning)
         before = bool(self.foreign)
@@ -317,6 +315,11 @@ class Versions:
                         "give it a new version"
                     )
 
+    def _warn_conflicts(self) -> None:
+        """A node that replays its log meets the schemas of releases that are long gone."""
+        for conflict in self.machines.conflicts() if self.is_current else ():
+            self._warn(f"{conflict}. Its commands are refused")
+
     def _warn(self, text: str) -> None:
         if text not in self._warned:
             self._warned.add(text)
@@ -364,6 +367,7 @@ class Versions:
         A leader of the release before stays at an old level, so its followers raise that. They also
         repeat their own requests for a level, since a command that was admitted asks only once.
         """
+        self._warn_conflicts()
         agreement = self.host.store.agreement
         is_due = self._proposed[0] != agreement.index or self.loop.time() >= self._proposed[1]
         has_majority = 2 * len(self._counted()[0]) > len(self.peers.members) + 1

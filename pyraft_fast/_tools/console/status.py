@@ -79,7 +79,8 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
     for other, theirs in () if groups else listed.items():
-        if theirs.get("raft_ready") == "1" and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
+        is_known = theirs.get("raft_ready") == "1" and theirs["raft_cluster_id"].strip("0")
+        if is_known and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
             status["problems"].append(f"{other} belongs to another cluster, and has other data")
             status["health"] = status["health"].replace("healthy", "degraded")
     return status

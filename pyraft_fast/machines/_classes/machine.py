@@ -260,7 +260,10 @@ class Machine:
         Writes that name the same `line` take turns. The oldest on each node runs again first, and
         the next one only if that succeeded.
         """
-        raise self.__waiting(seconds, otherwise, line)
+        nothing = self.__waiting(seconds, otherwise, line)
+        if self._work.savepoint is None:  # an inner call is undone whatever its caller catches
+            self._work.waited = nothing
+        raise nothing
 
     def migrate(self, version: int) -> None:
         """Carry over the state of `version`. Runs once, and sees the results of `converts`."""

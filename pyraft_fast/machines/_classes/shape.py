@@ -7,10 +7,11 @@ import logging
 import re
 import threading
 import zlib
-from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Mapping, MutableMapping
+from collections import ChainMap, Counter, defaultdict
+from collections.abc import Callable, Hashable, Iterator, Mapping, MutableMapping
 from copy import deepcopy
 from functools import partial
+from types import FunctionType
 from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_origin, get_type_hints
 
 import msgspec
@@ -364,15 +365,28 @@ def _table_class(
     return partial(DefaultTable, factory=factory)
 
 
+def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
+    """Those of a class and its bases, except the bases of another version, and theirs."""
+    version = kind.machine_version
+    others = [base for base in kind.__mro__[1:] if getattr(base, "machine_version", 0) != version]
+    earlier = {cls for base in others if issubclass(base, Machine) for cls in base.__mro__}
+    own = [cls for cls in kind.__mro__ if cls not in earlier] if version > 1 else [kind]
+    for name, member in ChainMap(*map(dict, map(vars, own))).items():
+        if isinstance(member, partial) and member.func is Converter:
+            raise ConfigError(f'{kind.__name__}.{name} names no field, as in @converts("seats")')
+        if isinstance(member, staticmethod | classmethod | FunctionType):
+            member = inspect.unwrap(member)  # type: ignore[arg-type]  # a decorator above ours
+        if isinstance(member, Converter):
+            yield name, member
+
+
 def _steps(
     kind: type[Machine], fields: dict[str, str], drops: list[str]
 ) -> dict[str, FieldMigration]:
-    """The converters of this very class: inherited ones belong to an earlier migration."""
+    """The steps of a class's migration."""
     steps: dict[str, FieldMigration] = {}
     used = [*drops]
-    for name, member in vars(kind).items():
-        if not isinstance(member, Converter):
-            continue
+    for name, member in _converters(kind):
         where = f"{kind.__name__}.{name}"
         hints = _hints(member.function, where)
         parameters = [*inspect.signature(member.function).parameters]

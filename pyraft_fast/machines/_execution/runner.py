@@ -119,7 +119,10 @@ class CommandRun:
         """Call the method, in a context that is the same in every thread."""
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words)
-        return Context().run(self._call, words)
+        value = Context().run(self._call, words)
+        if self.transaction.waited is not None and self.transaction.captured is not None:
+            raise self.transaction.waited  # a bare `except` must not store half a write
+        return value
 
     def _call(self, words: Any) -> Any:
         """Up to three arguments are passed without building a list."""

@@ -178,7 +178,7 @@ class Order:
     def duplicates(self) -> Iterator[tuple[Any, Any]]:
         """The keys of neighbours that have equal fields. Call it inside a command."""
         self.indexer.table.walk()
-        self.indexer.prepare()
+        self.indexer.prepare(self.entries)
         named = ((entry, name_in(entry)) for entry in self.entries.between(b"", TOP))
         cut = ((entry.removesuffix(self.indexer.end_of(name)), name) for entry, name in named)
         for (fields, name), (others, other) in pairwise(cut):
@@ -193,7 +193,7 @@ class Query:
         indexer, order = self._indexer, self._order = index.indexer, index.entries
         table = self.table = indexer.table
         table.walk()
-        indexer.prepare()
+        indexer.prepare(order)
         self.fetch: Callable[[str], Any] = table.fetch
         self._has_none = bool(equal)
         first = order.layout.bound(equal, low)

@@ -70,8 +70,10 @@ class Indexer(View):
         # The fields that could differ the next time: generated defaults, and properties.
         self._kept: dict[str, Any] = {}
         self._incomplete: set[str] = set()  # the items that lack such a default
+        self._unreadable: set[str] = set()  # the items whose properties this release cannot compute
         self._paths: list[tuple[str, ...]] = []  # of all indexed fields, if one is a property
         self._failures: list[str] = []  # of the properties that were evaluated last
+        self._has_failed = False  # the item that was read last is such a one
         self._has_warned = False
 
     def add(self, order: Entries) -> None:
@@ -88,7 +90,7 @@ class Indexer(View):
     def _clear(self) -> None:
         for order in self.orders:
             order.sorted = SortedEntries()
-        self._indexed, self._kept, self._incomplete = {}, {}, set()
+        self._indexed, self._kept, self._incomplete, self._unreadable = {}, {}, set(), set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
         """A sample sort: the pages of a sample are the buckets, and each is sorted by itself."""
@@ -119,12 +121,12 @@ class Indexer(View):
         if self._kept and name in self._kept and self._indexed[name] is stored:
             return self._kept[name]
         notes = self._notes
-        notes.lacks_generated = False
+        notes.lacks_generated = self._has_failed = False
         for read in self._readers:
             try:
                 return read(stored, notes)
             except Exception:  # such as a default that depends on a field that was not read
-                continue
+                self._has_failed = bool(self._paths)
         return ...  # commands that fetch this item report the error
 
     def _read_all(self, stored: Any, notes: Purpose) -> Any:
@@ -154,11 +156,14 @@ class Indexer(View):
                 before = self._fields(name, old)
                 self._kept.pop(name, None)
                 self._incomplete.discard(name)
+                self._unreadable.discard(name)
                 del indexed[name]
             if new is not None:
                 after, indexed[name] = self._fields(name, new), new
                 if notes.lacks_generated:
                     self._incomplete.add(name)
+                if self._has_failed:
+                    self._unreadable.add(name)
                 if notes.lacks_generated or self._paths:
                     self._kept[name] = after
                 if self._failures and not self._has_warned:
@@ -171,10 +176,13 @@ class Indexer(View):
             for order in self.orders:
                 order.sorted.replace(order.layout.steps, order.layout.list_path, before, after, end)
 
-    def prepare(self) -> None:
-        """Make the indexes usable for the running command. Raises TryAgain."""
+    def prepare(self, order: Entries) -> None:
+        """Make an index usable for the running command. Raises TryAgain."""
         table = self.table
         self._complete()
+        if self._unreadable and any(column.has_property for column in order.layout.columns):
+            for name in self._unreadable:
+                table.fetch(name)  # raises, unless the command has replaced the item
         is_open = self._incomplete and table.is_incomplete and table.value_codec.has_generated
         if is_open and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
@@ -201,7 +209,7 @@ class Indexer(View):
         owners: dict[bytes, list[str]] = {}
         for name, stored in changes.items():
             if stored is not None:
-                self.prepare()
+                self.prepare(order)
                 for prefix in order.layout.prefixes(self._fields(name, stored)):
                     if not prefix.startswith(TOP):  # any number of items may have None
                         owners.setdefault(prefix, []).append(name)

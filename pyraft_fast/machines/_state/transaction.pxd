@@ -32,7 +32,7 @@ cdef class MachineTransaction:
     cdef readonly bint has_unknown
     cdef list fetched
     cdef Purpose fetching
-    cdef public object savepoint
+    cdef public object savepoint, waited
     cdef public object decimals
     cdef public object on_timers, cluster
     cdef public object in_direct_read, refuse_nested, unreadable

@@ -91,6 +91,7 @@ class MachineTransaction:
         self.views: dict[str, list[View]] = {}  # by the title of their table
         self.parts: tuple[StoreView, ...] = ()  # those that the command has used
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
+        self.waited: Any = None  # what `self.wait` has raised, in case the command swallows it
         self.feed: Any = None  # the change feed, once it has a reader
         self.assignments: Any = None  # to whole dicts, if the command has made any
         self.overlays: dict[str, Overlay] | None = None  # by title, while the stage runs
@@ -112,7 +113,7 @@ class MachineTransaction:
             self.refuse_nested(self.command, command)
         self.command = command
         self.is_write = is_write
-        self.looks = [] if may_wait else None
+        self.looks, self.waited = [] if may_wait else None, None
         self.follow_level()
         if self.resets:
             for reset in self.resets.values():

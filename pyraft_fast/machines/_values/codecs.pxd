@@ -88,7 +88,7 @@ cdef class RecordCodec(Codec):
     cdef list _slots
     cdef readonly dict stored_names
     cdef dict _blank
-    cdef tuple _names, constants
+    cdef tuple _names, checks
 
     @cython.locals(slot=Slot, at=Py_ssize_t, items=list, data=dict, is_short=bint)
     cdef _lower_fields(self, value, Purpose purpose)

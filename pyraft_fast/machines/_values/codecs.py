@@ -343,7 +343,10 @@ class ItemsCodec(Codec):
                 items.append(self._item.lift(item, purpose))
         except ValidationError as error:
             raise inside(error, f"[{len(items)}]") from None
-        return items if self.cls is list else self.cls(items)
+        made = items if self.cls is list else self.cls(items)
+        if purpose.has_unknown and purpose.is_stored and len(made) < len(items):
+            raise ValidationError("elements of a set differ only in a field that this one lacks")
+        return made
 
 
 class TupleCodec(Codec):
@@ -496,7 +499,7 @@ class RecordCodec(Codec):
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
         self.post_init: Any = None
-        self.constants = records.constants_of(cls)
+        self.checks = records.checks_of(cls)
         self.set_fields([])
 
     def set_fields(self, fields: list[tuple[Any, Codec]]) -> None:
@@ -561,8 +564,11 @@ class RecordCodec(Codec):
                 data[name] = slot.codec.lower(items[at], purpose)
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
-        if self.constants and purpose.is_strict:
-            records.check_constants(value, self.constants)
+        if self.checks and purpose.is_strict:
+            for check in self.checks:
+                check(value)
+        if self._class is dict and purpose.is_strict and len(value) > len(data):
+            records.warn_undeclared(self.cls, frozenset(value.keys() - self._blank.keys()))
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default

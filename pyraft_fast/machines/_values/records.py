@@ -7,6 +7,8 @@ import contextlib
 import copy
 import dataclasses
 import dis
+import inspect
+import logging
 from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
@@ -21,6 +23,7 @@ from typing import (
     get_origin,
     get_type_hints,
 )
+from weakref import WeakSet
 
 import msgspec
 
@@ -39,6 +42,8 @@ CONSTANT_FACTORIES: Final = (
     list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool, Decimal, deque,
     Counter, defaultdict,
 )  # fmt: skip
+_WARNED: Final[WeakSet[Any]] = WeakSet()
+logger = logging.getLogger(__name__)
 
 
 class RecordField(NamedTuple):
@@ -160,7 +165,32 @@ def hints_of(hint: Any) -> dict[str, Any]:
     return {slot.name: bind(hints.get(slot.name, Any), hint, slot.name) for slot in slots_of(cls)}
 
 
-def constants_of(cls: Any) -> tuple[str, ...]:
+def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
+    """The functions that raise for an instance that would not come back as it is."""
+    if issubclass(cls, dict):
+        return ()
+    names, checks = [field.name for field in slots_of(cls)], []
+    declared = [inspect.getattr_static(cls, name, None) for name in names]
+    has_setters = dataclasses.is_dataclass(cls) and any(
+        hasattr(one, "__set__") and not inspect.ismemberdescriptor(one) for one in declared
+    )
+    if has_setters or (issubclass(cls, msgspec.Struct) and post_init_of(cls)):
+        checks.append(partial(_check_rebuilt, rebuilder(cls), names))
+    if constants := _constants_of(cls):
+        checks.append(partial(_check_constants, constants))
+    return tuple(checks)
+
+
+def _check_rebuilt(rebuild: Any, names: list[str], value: Any) -> None:
+    """Some code of its class runs at every load, and may raise or change a field."""
+    fields = {name: getattr(value, name) for name in names}
+    made = rebuild(dict(fields))
+    for name, item in fields.items():
+        if getattr(made, name) not in (item,):
+            raise TypeError(f"the setter of {type(value).__name__}.{name} changes it at every load")
+
+
+def _constants_of(cls: Any) -> tuple[str, ...]:
     """The attributes of a dataclass that may be fields without an annotation: `state = "new"`."""
     if not dataclasses.is_dataclass(cls) or post_init_of(cls):  # a hook may derive them
         return ()
@@ -172,11 +202,19 @@ def constants_of(cls: Any) -> tuple[str, ...]:
     )  # fmt: skip
 
 
-def check_constants(value: Any, names: tuple[str, ...]) -> None:
+def _check_constants(names: tuple[str, ...], value: Any) -> None:
     """Raise TypeError if an instance has its own value for one of them."""
     for name in names:
         if getattr(value, name) != getattr(type(value), name):
             raise TypeError(f"{type(value).__name__}.{name} would not be stored: annotate it")
+
+
+def warn_undeclared(cls: Any, keys: frozenset[Any]) -> None:
+    """Type checkers allow more keys than a TypedDict declares, so they are not refused."""
+    if keys and cls not in _WARNED:
+        _WARNED.add(cls)
+        name, key = cls.__name__, min(keys, key=str)
+        logger.warning("%s does not declare %.100r, so such keys are not stored", name, key)
 
 
 def hides_fields(cls: Any) -> bool:
@@ -200,7 +238,9 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         return None
     if issubclass(cls, msgspec.Struct) and hook:
         return partial(_rebuild_struct, cls)
-    if issubclass(cls, msgspec.Struct | tuple):
+    if issubclass(cls, tuple):  # a subclass may have a `__new__` that changes its arguments
+        return lambda fields: tuple.__new__(cls, fields.values())
+    if issubclass(cls, msgspec.Struct):
         return lambda fields: cls(**fields)
     is_derived = hook and may_assign(cls, hook, {*names})
     return partial(_rebuild_derived, cls, hook) if is_derived else partial(new_object, cls)

@@ -7,6 +7,8 @@ fetches. An object that it stores gets those of the first of these that exists:
 1. the same object, even if that had none;
 2. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE;
 3. an object of its class with equal known fields, which the value no longer has, as after a copy.
+   If there are several, it must be part of the original of the record around it, or be of the same
+   item, or they must agree.
 
 Its position in a list counts for nothing. If Ann leaves, Bob must not inherit her `is_admin`.
 """
@@ -46,6 +48,7 @@ class Record(NamedTuple):
     codec: RecordCodec
     data: Any
     value: Any
+    parent: Any = None  # the record that contains it
 
     @property
     def unknown(self) -> dict[Any, Any]:
@@ -120,8 +123,11 @@ class UnknownFields:
         """Add unknown fields to the decoded data of a value that replaces the one at `place`."""
         records, before = [*records_in(form.codec, data, value)], self.by_place.get(place, [])
         taken, new = {id(record.value) for record in records}, set()
+        sources: dict[int, Record | None] = {}
         for record in records:
-            source = self._by_object.get(id(record.value)) or self._source(record, before, taken)
+            source = sources[id(record)] = self._by_object.get(id(record.value)) or self._source(
+                record, sources.get(id(record.parent)), before, taken
+            )
             if source is None:
                 new.add(record.path)
                 continue
@@ -136,15 +142,23 @@ class UnknownFields:
                 self._count_losses(place, record)
         return data
 
-    def _source(self, record: Record, before: list[Record], taken: set[int]) -> Record | None:
-        """The object whose unknown fields a new one gets. `before` are those of the same place."""
+    def _source(
+        self, record: Record, parent: Record | None, before: list[Record], taken: set[int]
+    ) -> Record | None:
+        """The object whose unknown fields a new one gets.
+
+        `parent` is the source of the record that contains it. `before` are those of the same place.
+        """
         is_item = before and not (record.path or before[0].path)
         if is_item and before[0].codec.cls is record.codec.cls:
             return before[0]
         alike = self._by_contents.get(record.contents, ())
         free, own = [one for one in alike if id(one.value) not in taken], {*map(id, before)}
-        copied = (one for one in free if one.may_be_copied_to(record))
-        return next((one for one in free if id(one) in own), None) or next(copied, None)
+        near = [one for one in free if parent is not None and one.parent is parent]
+        if near := near or [one for one in free if id(one) in own]:
+            return near[0]
+        copied = [one for one in free if one.may_be_copied_to(record)]
+        return copied[0] if copied and all(one.data == copied[0].data for one in copied) else None
 
     def _count_losses(self, place: Any, record: Record) -> None:
         for name in record.unknown:
@@ -163,7 +177,9 @@ class UnknownFields:
         return stored if data == decode(stored) else encode(data)
 
 
-def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[Record]:
+def records_in(
+    codec: Codec, data: Any, value: Any, path: str = "", parent: Record | None = None
+) -> Iterator[Record]:
     """Walk decoded data and their value side by side, and yield each object with fields."""
     inner: Any = ()
     if isinstance(codec, Tagged):  # only the data are a pair of name and value
@@ -174,7 +190,7 @@ def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[
     elif isinstance(codec, RecordCodec):
         if not isinstance(data, list | tuple if codec.is_array else dict):  # pydantic has read it
             return
-        yield Record(path, codec, data, value)
+        yield (parent := Record(path, codec, data, value, parent))
         fields, get = codec.by_name(data), dict.get if isinstance(value, dict) else getattr
         inner = [
             (
@@ -201,4 +217,4 @@ def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[
         inner = (("[]", codec.item, *pair) for pair in zip(data, value, strict=False))
     for step, child, part, item in inner:
         if isinstance(part, (dict, list)) and item is not None:
-            yield from records_in(child, part, item, path + step)
+            yield from records_in(child, part, item, path + step, parent)

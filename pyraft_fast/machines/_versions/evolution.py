@@ -10,7 +10,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from pyraft_fast.machines._versions.schema import OPTIONAL, TABLE, Type, differences, is_bare
+from pyraft_fast.machines._versions.schema import (
+    OPTIONAL,
+    TABLE,
+    Type,
+    differences,
+    is_bare,
+    record_fields,
+)
 
 KEYS: Final = ".keys()"
 WRAPPED: Final = "NewType of "
@@ -44,7 +51,10 @@ class Evolution:
 
     def _compare(self, where: str, old: Type, new: Type) -> None:
         if where.endswith(KEYS):  # a key is found by its text
-            self.losses += differences(where, old, new)
+            added = sorted(record_fields(where, new) - record_fields(where, old))
+            self.losses += [*differences(where, old, new)] or [
+                f"{path} is new, but keys are stored without it" for path in added
+            ]
             return
         old, new = _unwrapped(old), _unwrapped(new)
         if "typeddict" in old and "record" in new:  # see `differences`
@@ -56,7 +66,7 @@ class Evolution:
         if gone:
             self.losses.append(
                 f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
-                + _class_advice(gone[0], came[0] if came else "")
+                + _class_advice(gone[0], came[0] if came else "", len(gone) == len(came) == 1)
             )
             return
         if came:
@@ -84,7 +94,7 @@ class Evolution:
             others = {other: came[other] for other in came if other.startswith(position)}
             if part in declared:
                 self._compare(where + part, inner, declared[part])
-            elif renamed := self.remove(where, part, inner, others):
+            elif renamed := self.remove(where, part, inner, others, len(stored.keys() - declared)):
                 del came[renamed]
             elif position:
                 self.losses.append(f"{where}{part} is stored, but no longer declared")
@@ -98,25 +108,29 @@ class Evolution:
                     f"as in `{_line(part, inner, 'missing=...')}`"
                 )
 
-    def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type]) -> str:
-        """Note that a field has vanished. If one that `came` may be the same, return that."""
-        for other, new in () if where + part in self._dropped else came.items():
-            names = [_name(part), _name(other)]
-            own = self._stated.get(names[1], "")
-            if own == names[1] or where + other in self._earlier:
-                continue
-            if self._fits(old, new) or (TABLE in old and _keys(old) == _keys(new)):
-                lines = [
-                    _line(own or other, new, f'name="{name}"')
-                    for name in (names[0], own or names[1])
-                ]
-                self.losses.append(
-                    f"{where}{part} is stored, but no longer declared. If it was renamed, declare "
-                    f"`{lines[0]}`; if that is another field, `{lines[1]}`"
-                )
-                return other
-        self.removed[where + part] = old
-        return ""
+    def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type], gone: int) -> str:
+        """Note that one of `gone` fields has vanished. Returns one that `came` and may be the same.
+
+        Among several fields the advice guesses none, since a wrong line would swap their data.
+        """
+        fitting = [
+            other
+            for other, new in came.items()
+            if self._stated.get(_name(other)) != _name(other) and where + other not in self._earlier
+            and (self._fits(old, new) or (TABLE in old and _keys(old) == _keys(new)))
+        ]  # fmt: skip
+        if where + part in self._dropped or not fitting:
+            self.removed[where + part] = old
+            return ""
+        other, stored = fitting[0], f'name="{_name(part)}"'
+        own = self._stated.get(_name(other), _name(other))
+        renamed, apart = (_line(own, came[other], one) for one in (stored, f'name="{own}"'))
+        advice = f"declare `{renamed}`; if that is another field"
+        if gone > 1 or fitting[1:]:
+            advice = f"give its new name `Stored({stored})`; if {own} is a new field"
+        loss = f"{where}{part} is stored, but no longer declared"
+        self.losses.append(f"{loss}. If it was renamed, {advice}, `{apart}`")
+        return other
 
     def bring_back(self, path: str, new: Type) -> None:
         """Check a new field against the data that a removed one has left under its name."""
@@ -160,9 +174,10 @@ def _line(part: str, described: Type, argument: str) -> str:
     return f"{_name(part)}: Annotated[{title}, Stored({argument})]"
 
 
-def _class_advice(old: str, new: str) -> str:
+def _class_advice(old: str, new: str, is_only: bool) -> str:
     """For alternatives such as "record Hound" and "record Dog"."""
     (kind, _, former), (other, _, name) = old.partition(" "), new.partition(" ")
     if not (former and name and kind == other and kind in ("record", "tuple")):
         return ""
-    return f'; if the class was renamed, declare `Annotated[{name}, Stored(name="{former}")]`'
+    name = name if is_only else "ItsNewName"
+    return f'; if {former} was renamed, declare `Annotated[{name}, Stored(name="{former}")]`'

@@ -169,7 +169,7 @@ class Release:
             found.losses += differences(field, old, None)
         else:
             came = {name: new[name] for name in new if name not in stored.schema}
-            found.remove("", field, old, came)
+            found.remove("", field, old, came, len(stored.schema.keys() - new))
         return found
 
     @cached_property

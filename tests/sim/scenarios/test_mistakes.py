@@ -11,7 +11,7 @@ import pytest
 
 from pyraft_fast import Machine, Timers, converts, read, write
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, ReplyError
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.worker.waiting import Wait, may_wait
 from tests.sim.cluster import Cluster
@@ -58,7 +58,12 @@ def pad(node, words):
     node.data["key"] = "x" * int(words[1])
 
 
+def ensure(node, words):
+    return node.get_handler_func("shop.put")(node, ["shop.put", "key", "value"])
+
+
 def prepare(node):
+    node.worker.handler["ensure"] = [ensure, "r", 0, 0]
     node.worker.handler["wait_for"] = [wait, "r", 1, 1]
     node.worker.handler["pad"] = [pad, "we", 1, 1]
 
@@ -204,3 +209,11 @@ def test_the_last_node_whose_program_fits_the_data_is_not_shut_down():
         cluster.client(leader).call("bills.charge", "a", 1)
         cluster.run(2.5)
         assert "only this node's program" in cluster.client(leader).send("raft", "shutdown").error
+
+
+def test_a_read_cannot_run_a_write_of_a_machine_on_its_own_node(cluster):
+    client = cluster.client(cluster.follower())
+    with pytest.raises(ReplyError, match="only a handler that writes"):
+        client.call("ensure")
+    with pytest.raises(ReplyError, match="KeyError"):
+        client.call("shop.get", "key")

@@ -9,6 +9,7 @@ import pytest
 from pyraft_fast import Machine, write
 from pyraft_fast._consensus.disk_space import DiskSpace
 from pyraft_fast._raft import placement
+from pyraft_fast._server.memory import limit as memory_limit
 from tests.sim.cluster import Cluster, Node
 from tests.support.samples import sample
 
@@ -164,6 +165,19 @@ def test_a_full_node_that_wins_an_election_hands_over(cluster: Cluster) -> None:
     cluster.run_until(lambda: last.raft.is_leader, SETTLE_SECONDS)
     assert_stays(cluster, last)
     assert cluster.client(last).call("counter.add") == 1
+
+
+def test_a_full_node_that_wins_an_election_evicts_nothing(cluster: Cluster, monkeypatch) -> None:
+    monkeypatch.setattr(memory_limit, "BEHIND_BYTES_MAX", 0)
+    leader, (full, last) = cluster.leader(), cluster.followers()
+    cluster.client(leader).call("set", "key", "value")
+    fill(cluster, configure(cluster, full, "maxmemory-policy", "allkeys-random"))
+    configure(cluster, last, "raft-priority", 0)
+    cluster.run(1)
+    cluster.kill(leader)
+    cluster.run_until(lambda: full.raft.is_leader)
+    cluster.run_until(lambda: last.raft.is_leader, SETTLE_SECONDS)
+    assert cluster.client(last).call("get", "key") == "value"
 
 
 def test_a_leader_that_fills_up_stays_until_an_operator_moves_it(cluster: Cluster) -> None:

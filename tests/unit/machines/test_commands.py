@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import socket
 import sys
@@ -13,6 +14,7 @@ import pytest
 
 from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
+from pyraft_fast.testing import Cluster
 from tests.unit.machines.orders import Order, Orders, SoldOut, State, Stock
 from tests.unit.machines.staged import Staged
 
@@ -224,3 +226,22 @@ def test_a_variable_of_one_process_cannot_be_set(run: Staged) -> None:
     run.cluster.handlers.add(Memory)
     with pytest.raises(AttributeError, match="Memory has no field 'seen'"):
         run("memory.put")
+
+
+def test_a_write_that_swallows_its_wait_is_still_undone() -> None:
+    class Stock(Machine):
+        left: int = 0
+
+        @write(waits=True)
+        def take(self) -> bool | None:
+            self.left -= 1
+            with contextlib.suppress(BaseException):
+                self.wait(0)
+            return True
+
+        @read
+        def get(self) -> int:
+            return self.left
+
+    with Cluster(Stock) as cluster:
+        assert (cluster[Stock].take(), cluster[Stock].get()) == (None, 0)

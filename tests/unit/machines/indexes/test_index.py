@@ -378,3 +378,17 @@ def test_a_property_that_varies_leaves_no_entry_behind() -> None:
 def test_an_indexed_property_needs_a_return_type() -> None:
     with pytest.raises(ConfigError, match=r"Ticket.untyped needs a return type"):
         shape_of(desk(by=Index("t", "untyped")))
+
+
+def test_an_index_on_a_property_does_not_overlook_an_item_of_a_newer_release() -> None:
+    wider = create_model("Ticket", __base__=Ticket, assignee=(str | int | None, None))
+    new = Bench(machine({"t": dict[int, wider]}))
+    new(lambda m: m.t.update({1: wider(tenant="a", email="x", assignee=7)}))
+    indexes = {"by": Index("t", "folded_email", unique=True), "all": Index("t", "tenant")}
+    run = Bench(desk(**indexes), before=new)
+    assert run(lambda m: m.all.keys()) == [1]
+    for use in (lambda m: m.by.get("x"), lambda m: m.t.update({2: Ticket(tenant="a", email="X")})):
+        with pytest.raises(TryAgain, match="only another release"):
+            run(use)
+    run(lambda m: m.t.update({1: Ticket(tenant="a", email="x")}))
+    assert run(lambda m: m.by.keys()) == [1]

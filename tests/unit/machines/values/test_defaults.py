@@ -236,7 +236,7 @@ def test_a_key_cannot_gain_a_field() -> None:
     first = account(frozen=True)
     old = Bench(machine({"t": dict[first, int]})).migrate()
     old(lambda m: m.t.update({first(1): 1}))
-    with pytest.raises(CommandError, match=r"stored as \(cents\), but declared as \(cents, more\)"):
+    with pytest.raises(CommandError, match=r"t\.keys\(\)\.more is new, but keys are stored"):
         release(old, {"t": dict[account(("more", int, 0), frozen=True), int]}).migrate()
 
 

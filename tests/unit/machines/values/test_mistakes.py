@@ -2,10 +2,11 @@
 
 from dataclasses import dataclass
 from datetime import date, datetime, timezone
-from typing import Literal
+from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
 import pytest
+from msgspec import Struct
 
 from pyraft_fast.errors import CommandError
 from tests.unit.machines.bench import Bench, machine
@@ -61,3 +62,51 @@ def test_an_attribute_without_an_annotation_is_not_dropped_in_silence() -> None:
     run(lambda m: m.t.update(a=Order("pen")))
     with pytest.raises(CommandError, match=r"Order\.state would not be stored: annotate it"):
         run(lambda m: setattr(m.t["a"], "state", "paid"))
+
+
+class Account(Struct):
+    balance: int
+
+    def __post_init__(self):
+        if self.balance < 0:
+            raise ValueError("overdrawn")
+
+
+class Cents:
+    def __get__(self, item, kind=None):
+        return 0 if item is None else item._price
+
+    def __set__(self, item, euros):
+        item._price = euros * 100
+
+
+@dataclass
+class Item:
+    price: int = Cents()
+
+
+class Money(NamedTuple("Money", [("cents", int)])):
+    def __new__(cls, euros):
+        return super().__new__(cls, euros * 100)
+
+
+class Line(TypedDict):
+    item: str
+
+
+def test_code_that_runs_at_every_load_cannot_spoil_a_stored_value() -> None:
+    run = Bench(machine({"accounts": dict[int, Account], "item": Item | None, "money": Money}))
+    run(lambda m: (m.accounts.update({1: Account(5)}), setattr(m, "money", Money(1))))
+    with pytest.raises(CommandError, match="overdrawn"):
+        run(lambda m: setattr(m.accounts[1], "balance", -1))
+    with pytest.raises(CommandError, match=r"the setter of Item\.price changes it"):
+        run(lambda m: setattr(m, "item", Item(1)))
+    assert run(lambda m: (m.accounts[1].balance, m.money.cents)) == (5, 100)
+
+
+def test_the_log_names_a_key_that_a_typed_dict_does_not_store(caplog) -> None:
+    run = Bench(machine({"t": dict[int, Line]}))
+    run(lambda m: m.t.update({1: {"item": "pen"}}))
+    assert "does not declare" not in caplog.text
+    run(lambda m: m.t[1].update(paid=True))
+    assert "Line does not declare 'paid'" in caplog.text

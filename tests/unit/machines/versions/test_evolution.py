@@ -16,6 +16,9 @@ from pydantic import BaseModel
 from pyraft_fast import Machine, Stored, Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.evolution import Evolution
+from pyraft_fast.machines._versions.schema import describe
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
@@ -442,3 +445,65 @@ def test_a_leader_returns_a_call_whose_parameters_have_changed_places() -> None:
 
     assert code("by: str, to: str, cents: int") != code("to: str, by: str, cents: int")
     assert code("by: str, to: str, cents: int") == code("by: str, to: str, amount: int")
+
+
+def test_the_advice_guesses_nothing_among_several_renames(cluster: Cluster) -> None:
+    two = PROGRAM.replace("    votes: int = 0", "    votes: int = 0\n    body: str = 'text'")
+    deployed(cluster, two)
+    lines = advised(cluster, two.replace("title", "subject").replace("body", "text"))
+    assert {*lines[::2]} == {'Stored(name="title")', 'Stored(name="body")'}
+
+
+OLD, NEW = (make_dataclass("R", [("a", int), *more], frozen=True) for more in ([], [("b", int, 0)]))
+
+
+def test_a_key_inside_an_item_cannot_gain_a_field() -> None:
+    old, new = (describe(ValueType(dict[kind, int], "t").codec) for kind in (OLD, NEW))
+    evolution = Evolution({}, {}, ())
+    evolution.compare_field("t", old, new)
+    assert evolution.losses == ["t.keys().b is new, but keys are stored without it"]
+
+
+def test_an_older_release_does_not_merge_the_elements_of_a_set() -> None:
+    first = Bench(machine({"t": dict[str, set[NEW]]})).migrate()
+    first(lambda m: m.t.update(apart={NEW(1, 7), NEW(2, 8)}, alike={NEW(1, 7), NEW(1, 8)}))
+    second = Bench(machine({"t": dict[str, set[OLD]]}), before=first)
+    assert second(lambda m: len(m.t["apart"])) == 2
+    with pytest.raises(TryAgain, match="differ only in a field"):
+        second(lambda m: m.t["alike"].add(OLD(3)))
+
+
+def test_a_copy_gets_the_unknown_fields_of_its_own_original_or_none() -> None:
+    old, new = (make_dataclass("Parcel", [("owner", str), ("to", kind)]) for kind in (OLD, NEW))
+    first = Bench(machine({"t": dict[str, new], "u": dict[str, new]})).migrate()
+    first(lambda m: m.t.update(ann=new("ann", NEW(1, 7)), bob=new("bob", NEW(1, 8))))
+    second = Bench(machine({"t": dict[str, old], "u": dict[str, old]}), before=first)
+    second(lambda m: m.u.update(deepcopy(m.t.copy()), eve=old("eve", OLD(1))))
+    third = Bench(machine({"t": dict[str, new], "u": dict[str, new]}), before=second)
+    assert third(lambda m: [one.to.b for one in m.u.values()]) == [7, 8, 0]
+
+
+CENTS = "    def cents(old: int) -> int: return old * 100\n"
+CONVERTER = f'    @converts("opened")\n    @staticmethod\n{CENTS}'
+SECOND = "class Desk({}Desk, version=2, earlier=[First]):\n"
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        SECOND.format("") + f'    @staticmethod\n    @converts("opened")\n{CENTS}',
+        f"class Mixin:\n{CONVERTER}{SECOND.format('Mixin, ')}    pass",
+        f"{SECOND.format('')}{CONVERTER}{SECOND.format('')}    pass",
+    ],
+)
+def test_a_converter_runs_once_wherever_it_is_declared(cluster: Cluster, source: str) -> None:
+    source = f"from pyraft_fast import converts\n{PROGRAM}First = Desk\n{source}\n"
+    assert deployed(cluster, source) == SHOWN.replace("7", "700")
+    third = "class Desk(Desk, version=3, earlier=[Desk]): pass"
+    assert deployed(cluster, source + third) == SHOWN.replace("7", "700")
+
+
+def test_a_converter_must_name_its_field() -> None:
+    source = SECOND.format("") + CONVERTER.replace('("opened")', "")
+    with pytest.raises(ConfigError, match="names no field"):
+        shape_of(desk(f"from pyraft_fast import converts\n{PROGRAM}First = Desk\n{source}"))
