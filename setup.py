@@ -290,6 +290,8 @@ class BuildSideBySide(build_ext):
             return [jobs[source].result() for source in sources]
 
         self.compiler.compile = compile_all
+        # One is linked while others are compiled. An editable install would drop this as an option.
+        self.parallel = JOBS + 1
         with pool:
             super().build_extensions()
         new = OBJECTS / f"new.{os.getpid()}"
@@ -326,5 +328,4 @@ setup(
     long_description_content_type="text/markdown",
     ext_modules=all_extensions() if BUILDS else [],
     cmdclass={"build_ext": BuildSideBySide},
-    options={"build_ext": {"parallel": JOBS + 1}},  # one is linked while others are compiled
 )
