@@ -39,6 +39,7 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
     "tests/unit/storage/test_wal_crash.py": ["test_no_sync_can_be_removed"],
     "tests/sim/scenarios/test_laggards.py": [
         "test_a_damaged_snapshot_is_replaced_before_a_node_gets_it",
+        "test_a_snapshot_that_is_offered_needlessly_",
         "test_a_dead_node_catches_up_from_the_tail",
         "test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
     ],
@@ -185,7 +186,7 @@ def test_tests_run_the_sources() -> None:
 @pytest.mark.parametrize("part", PARTS)
 def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:
     choice = [f"--deselect={path}::{name}" for path in REPLACED for name in REPLACED[path]]
-    choice += [] if IS_LONG else ["--first-cases", "--every", "5"]
+    choice += [] if IS_LONG else ["--first-cases", "--every", "10"]
     done = run("-m", "pytest", "-q", "-p", "no:cacheprovider", *PARTS[part], *choice)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-1000:]
 

@@ -149,7 +149,7 @@ class Applier:
     def record(self, record: bytes | memoryview) -> None:
         """Process one record from the ring. Raises NodeFailure if this node cannot apply it.
 
-        A SNAPSHOT record only sets `snapshot_wanted`. The caller must run `load` before going on.
+        A SNAPSHOT record only sets `snapshot_wanted`. If it is newer, the caller must `load` it.
         """
         head = header(record)
         if head.kind != KIND_COMMANDS:
@@ -428,7 +428,7 @@ class Applier:
         elif kind == _entry.KIND_SNAPSHOT:
             payload = memoryview(record)[_entry.HEADER_SIZE : head.length]
             path, index, term = _entry.unpackb(payload)
-            if index > self.index:
+            if path:
                 self.snapshot_wanted = (path, index, term)
         else:
             raise InvariantError(f"a record of kind {kind} in the ring")

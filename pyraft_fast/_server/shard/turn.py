@@ -218,8 +218,11 @@ class Turn:
                 after_entry, stall.after_entry = stall.after_entry, None
                 after_entry()
             if applier.snapshot_wanted is not None:
-                path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
-                self._loader.load(path, consensus)
+                (path, index, _), applier.snapshot_wanted = applier.snapshot_wanted, None
+                if index > applier.index:
+                    self._loader.load(path, consensus)
+                elif consensus is self._state.consensus:  # it offers no other until it hears this
+                    consensus.applied(applier.index)
             elif taken.size and self._versions.has_migrated:  # short entries, but slow to apply
                 self._versions.has_migrated = False
                 return True
@@ -245,7 +248,8 @@ class Turn:
     def _pass_over(self, record: bytes | memoryview) -> None:
         """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
         head, error = header(record), self._stall.error
-        if error and head.kind == _entry.KIND_SNAPSHOT and head.index == self._applier.index:
+        starts_over = head.kind == _entry.KIND_SNAPSHOT and not head.term  # it names no file
+        if error and starts_over and head.index == self._applier.index:
             self._applier.index += error.is_applied
             self._stall.end()
             self._availability.update_loading()

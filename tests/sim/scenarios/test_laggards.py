@@ -103,3 +103,18 @@ def test_old_entries_leave_memory_and_still_reach_a_laggard(cluster: Cluster) ->
     assert cached_bytes() > 1.9 * MIB
     cluster.run_until(lambda: cached_bytes() < MIB // 5, 3)
     assert_catches_up(cluster, cluster.start(late), snapshots=0)
+
+
+def test_a_snapshot_that_is_offered_needlessly_does_not_hold_up_the_next(cluster: Cluster) -> None:
+    """A stalled node's request for a snapshot may cross the one that it gets anyway."""
+    late = cluster.follower()
+    write(cluster, 3)
+    cluster.client(late).call("checkpoint")
+    late.service.link.fetch(2, cluster.leader().nid)
+    cluster.run(0.1)
+    paused = late.pause("consensus")
+    write(cluster, 40 * TAIL_ENTRIES, 1)
+    compact(cluster)
+    for process in paused:
+        process.go_on()
+    assert_catches_up(cluster, late, 1)
