@@ -58,7 +58,7 @@ def test_seeds_are_clean() -> None:
         assert set(FAULTS) | CRASHES <= counted
 
 
-@pytest.mark.parametrize("seed", range(1, 101 if IS_LONG else 5))
+@pytest.mark.parametrize("seed", range(1, 101 if IS_LONG else 3))
 def test_seeds_with_random_features_are_clean(seed: int) -> None:
     assert simulate(seed, Options(features=None)).features
 

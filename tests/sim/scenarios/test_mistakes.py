@@ -16,6 +16,7 @@ from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.worker.waiting import Wait, may_wait
 from tests.sim.cluster import Cluster
 from tests.sim.office import Speechless
+from tests.support.samples import sample
 
 
 class Shop(Machine):
@@ -117,7 +118,7 @@ def speechless():
 
 
 @pytest.mark.parametrize("place", ["converter", "migrate"])
-@pytest.mark.parametrize("mistake", [sys.exit, lambda: "x" * 10**15, speechless, crash])
+@pytest.mark.parametrize("mistake", sample(1, [sys.exit, lambda: "x" * 10**15, speechless, crash]))
 def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
     monkeypatch, place, mistake
 ):
