@@ -121,11 +121,11 @@ class Readiness:
         replaying, left = self.is_replaying, max(0, self._target - self._applier.index)
         siblings = self._router.siblings  # a probe asks about the whole machine
         unready = self.why_not() or (siblings.why_not_ready() if siblings else "")
-        state, is_current = self._router.state, self._roles.current.role == "leader" and not unready
+        state, disputed = self._router.state, ""
+        if state is not None and self._roles.current.role == "leader" and not unready:
+            disputed = str(self._router.topology.disputed(state))  # a follower's log may lag
         return {
-            "unready": unready, "replaying": replaying,
-            "slots_disputed": str(self._router.topology.disputed(state))
-            if state is not None and is_current else "",
+            "unready": unready, "replaying": replaying, "slots_disputed": disputed,
             "replay_remaining": left if replaying else 0,
         }  # fmt: skip
 

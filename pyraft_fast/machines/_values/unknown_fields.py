@@ -157,8 +157,9 @@ class UnknownFields:
         near = [one for one in free if parent is not None and one.parent is parent]
         if near := near or [one for one in free if id(one) in own]:
             return near[0]
-        copied = [one for one in free if one.may_be_copied_to(record)]
-        return copied[0] if copied and all(one.data == copied[0].data for one in copied) else None
+        copied = next((one for one in free if one.may_be_copied_to(record)), None)
+        rival = copied and next((one for one in free if one.data != copied.data), None)
+        return None if rival and rival.may_be_copied_to(record) else copied
 
     def _count_losses(self, place: Any, record: Record) -> None:
         for name in record.unknown:
