@@ -115,6 +115,7 @@ class Guard:
         """Repeat our report and our questions about once a second, since notes can be lost."""
         if not self._state.is_halted:
             self._send_report()
+            self._release_if_confirmed()  # a sole voter gets no report that would do it
         for nid, peer in self.judge.differing().items() if not self.search.names else ():
             self.search.begin(nid, peer)
 
@@ -162,12 +163,16 @@ class Guard:
             self._on_difference()
         elif self.search.index:
             self.search.clear()
-        if self.is_undecided and judge.agreed() >= self._awaited and not judge.is_undecided():
+        self._release_if_confirmed()
+        if self.holder is not None:
+            self.holder.release()
+
+    def _release_if_confirmed(self) -> None:
+        judge, is_held = self.judge, self.is_undecided and not self._state.is_partial()
+        if is_held and judge.agreed() >= self._awaited and not judge.is_undecided():
             self.is_undecided = self._has_dropped = False
             self._host.log_info("a majority has confirmed this node's data; serving clients again")
             self._on_hold_changed()
-        if self.holder is not None:
-            self.holder.release()
 
     def _warn(self, nid: str, index: int) -> None:
         self._host.log_warn(

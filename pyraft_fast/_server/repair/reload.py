@@ -37,6 +37,7 @@ ASK_SECONDS: Final = 2.0  # between requests for a snapshot
 ASKS_PER_SOURCE: Final = 5
 SOURCE_SECONDS: Final = 3.0  # for a node with the data to show up
 HELP_SECONDS: Final = 15.0  # before advice is logged even though no majority is stuck
+KEPT: Final = "no node has the declared data any more, so this node's are kept"
 
 
 class Overruled(CannotApply):
@@ -127,7 +128,7 @@ class Reload:
         if is_majority and nid == self._host.nid and best.rank > 1:
             self.accept()
         elif is_majority and nid == self._host.nid and isinstance(error, Overruled):
-            self._host.log_error("no node has the declared data any more, so this node's are kept")
+            self._host.log_error(KEPT)
             self._goes_on, self._ask_at = True, 0.0
         elif self._loop.time() - self._since >= (
             SOURCE_SECONDS + isinstance(error, Overruled) if is_majority else HELP_SECONDS

@@ -24,7 +24,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.digests.guard import CURE
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.repair.reload import POLL_SECONDS, Overruled, Reload, Replica, nodes
+from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Reload, Replica, nodes
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.future import Future
 
@@ -203,6 +203,9 @@ class Repair:
         self._undecided_at = self._due_at = None
         self._tell(declaration.text)
         self._events.note(f"data were repaired at entry {index}")
+        if is_wrong and not self._versions.has_others:  # the declaring node was removed meanwhile
+            self._host.log_error(KEPT)
+            is_wrong = False
         if guard.track.every and (is_wrong or not declaration.is_majority):
             guard.hold(is_wrong)
         if not is_wrong:  # no replay may run the culprit again, and the others need a snapshot

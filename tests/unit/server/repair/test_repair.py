@@ -217,6 +217,20 @@ def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_pat
         assert "differ from the majority's again: why" in node.failures[0][0]
 
 
+def test_the_last_member_keeps_its_data_if_a_removed_node_has_declared_others(
+    tmp_path: Path,
+) -> None:
+    with started(tmp_path, digests="all") as node:
+        apply(node, ["set", "key", "value"])
+        since, total = service(node).shard.guard.track.sampled
+        declare(node, 1, sums=[since, total ^ 1], is_majority=False)
+        assert any("this node's are kept" in line for line in node.lines)
+        eventually(lambda: not service(node).front.gate.loading)
+        with node.client() as client:
+            assert client.ask("GET key") == "value"
+        assert not node.failures
+
+
 def one_differs(node: FakeNode, odd: str) -> None:
     """Node 3 has another result for this command of the last entry, and node 2 has ours."""
     track, count = service(node).shard.guard.track, info(node)["repairs_uncleared"]
