@@ -53,6 +53,8 @@ class Moving:
             sender.long_since = raft.ticks
         elif raft.ticks > sender.long_since:  # the core has seen the queue since it became long
             self.leaving[key] = sender
+        if sender.queue and sender.queued - len(sender.queue[0][0]) < self.long_bytes:
+            sender.long_since = -1  # the next tick may find it short, even if it grows again
 
     def arrives(self, sender: Stream, receiver: Stream) -> None:
         """Record that part of a message has arrived."""
