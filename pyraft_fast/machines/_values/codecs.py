@@ -559,6 +559,8 @@ class RecordCodec(Codec):
             if items[at] is UNSET:
                 is_short = is_short or slot.field.is_required or slot.field.has_default
                 continue
+            if purpose.is_key and not slot.field.is_compared:
+                continue
             name = slot.shown_name if purpose.is_shown else slot.stored_name
             try:
                 data[name] = slot.codec.lower(items[at], purpose)

@@ -57,6 +57,7 @@ class RecordField(NamedTuple):
     is_generated: bool = False  # that value may differ each time, as with `uuid4`
     own_name: str = ""  # if `Stored` has changed the name: the one that the class writes
     missing: Any = msgspec.UNSET  # from `Stored`; it takes the default's place, except in JSON
+    is_compared: bool = True  # it counts for `==`
 
     def stored_as(self, stored: Stored | None) -> RecordField:
         """This field with what a `Stored` says."""
@@ -100,13 +101,15 @@ def slots_of(cls: Any) -> Iterator[RecordField]:
         for declared in cls.__attrs_attrs__:
             default = declared.default
             factory = getattr(default, "factory", None)
-            yield _field(declared.name, repr(default) == "NOTHING", default, factory)
+            field = _field(declared.name, repr(default) == "NOTHING", default, factory)
+            yield field._replace(is_compared=bool(declared.eq))
     elif models.is_model(cls):
         for name, declared in models.fields_of(cls).items():
             field = _field(name, declared.is_required(), None, declared.default_factory)
             yield field._replace(default=partial(models.default_of, declared))
     else:
-        yield from map(_dataclass_slot, dataclasses.fields(cls))
+        for declared in dataclasses.fields(cls):
+            yield _dataclass_slot(declared)._replace(is_compared=declared.compare)
 
 
 def fields_in(value: Any) -> dict[Any, Any]:

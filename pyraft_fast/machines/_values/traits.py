@@ -33,7 +33,8 @@ class Traits:
         self.has_generated = any(field.is_generated for field in fields)
         self.has_zones = kinds.DateTimeType in self.kinds
         # Equal keys may be written differently.
-        self.has_spellings = bool(self.kinds & SPELLED)
+        self.has_spellings = bool(self.kinds & SPELLED) or not all(f.is_compared for f in fields)
+        self.is_recursive = kinds.AnyType in self.kinds or any(r.is_recursive for r in records)
         self.has_sets = any(isinstance(p, ItemsCodec) and p.cls in (set, frozenset) for p in parts)
         self.hides_bools = any(scalar.hides_bools for scalar in scalars)
         self.may_show_bools = bool(self.kinds & {kinds.BoolType, kinds.AnyType, kinds.CustomType})

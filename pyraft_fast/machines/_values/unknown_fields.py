@@ -8,7 +8,7 @@ fetches. An object that it stores gets those of the first of these that exists:
 2. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE;
 3. an object of its class with equal known fields, which the value no longer has, as after a copy.
    If there are several, it must be part of the original of the record around it, or be of the same
-   item, or they must agree.
+   item, or share its very strings while the next one with other unknown fields does not.
 
 Its position in a list counts for nothing. If Ann leaves, Bob must not inherit her `is_admin`.
 """

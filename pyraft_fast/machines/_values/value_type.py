@@ -42,6 +42,8 @@ from pyraft_fast.machines._values.traits import Traits
 from pyraft_fast.protocol.replies import Boolean, as_data
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
+SHALLOW_BYTES_MAX: Final = 500  # a level of nesting takes at least one byte
+SPARE_LEVELS: Final = 100  # a read may start deeper in the stack than the write did
 INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 # Begins a word of type bytes that holds an argument as msgpack, checked and complete; see
 # `arguments`. Words from a connection are strings, so no client can send one.
@@ -234,6 +236,8 @@ class ValueType:
             return before
         if len(stored) > ITEM_BYTES_MAX and stored != before:
             raise too_large(stored)
+        if len(stored) > SHALLOW_BYTES_MAX and self.traits.is_recursive and stored != before:
+            _check_depth(stored)
         return stored
 
     def fetch(self, stored: Any, purpose: Purpose = ENCODE) -> Any:
@@ -265,6 +269,16 @@ class ValueType:
         except msgspec.ValidationError:
             return False
         return True
+
+
+def _check_depth(stored: bytes) -> None:
+    """Refuse a value so close to Python's recursion limit that it might not be read again."""
+    try:
+        decode(b"\x91" * SPARE_LEVELS + stored)  # inside that many arrays
+    except RecursionError:
+        raise TypeError(
+            "it is nested too deeply: keep its parts in a dict of the machine, and link them by key"
+        ) from None
 
 
 def _check_missing(where: str, traits: Traits) -> None:

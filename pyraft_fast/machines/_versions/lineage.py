@@ -59,7 +59,21 @@ def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
             raise ConfigError(f"{kind.__name__} needs a higher version than {earlier.__name__}")
         found.update(classes_of(earlier))
     found.update((cls.machine_version or 1, cls) for cls in (*kind.machine_earlier, kind))
+    for base in kind.__mro__[1:]:
+        if min(found) < getattr(base, "machine_version", 0) < version and _relies_on(kind, base):
+            found.setdefault(base.machine_version, base)  # type: ignore[attr-defined]
     return dict(sorted(found.items()))
+
+
+def _relies_on(kind: type[Machine], base: Any) -> bool:
+    """Whether a class inherits fields that only the converters of its base class bring up to date.
+
+    With `class V3(V2, earlier=[V1])`, V1's euros would otherwise be read as V2's cents.
+    """
+    if base.machine_name != kind.machine_name or "migrate" in vars(kind):
+        return False
+    shape = shape_of(kind)
+    return bool(shape_of(base).steps.keys() - {*shape.steps, *shape.drops})
 
 
 class Release:
@@ -268,9 +282,8 @@ class Lineage:
 
     def _kept_fields(self, release: Release) -> set[str]:
         """The fields that a class takes over from the catalog's entry without a converter."""
-        entry, shape = self._entry, release.shape
-        replaced = {*shape.steps, *shape.drops}
-        names = entry.schema.keys() - (replaced if release.version != entry.version else ())
+        entry = self._entry
+        names = entry.schema.keys() - self._replaced(release)
         return {name for name in names & release.schema.keys() if not release.losses(name, entry)}
 
     def _kept_defaults(self, release: Release) -> dict[str, Any]:

@@ -198,6 +198,15 @@ def test_a_quota_is_given_back(run: Staged) -> None:
     assert run("limits.give_back", "other", 5) == 0
 
 
+def test_a_negative_amount_does_not_widen_a_limit() -> None:
+    with Cluster(Limits) as cluster:
+        with pytest.raises(CommandError, match=">= 0"):
+            cluster[Limits].use("ann", 1, amount=-5)
+        with pytest.raises(CommandError, match=">= 0"):
+            cluster[Limits].give_back("ann", -5)
+        assert [cluster[Limits].use("ann", 1).is_granted for _ in range(2)] == [True, False]
+
+
 def test_watchers_are_told_what_changed_since_they_looked(run: Staged) -> None:
     assert run("config.newer") == {"version": 0, "values": {}}
     run("config.set", "a", "1")

@@ -13,6 +13,7 @@ import pytest
 
 from pyraft_fast import Machine, Table, read, write
 from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
@@ -40,6 +41,17 @@ class Quota:
             raise ValueError("negative")
         self.left = self.total
         self.label = f"{self.total} in all"
+
+
+@dataclass(frozen=True)
+class User:
+    id: int
+    name: str = field(compare=False)
+
+
+@dataclass
+class Revision:
+    before: Revision | None = None
 
 
 @attrs.define
@@ -135,6 +147,7 @@ def test_a_generic_base_class_has_the_type_of_its_subclass(kind: Any, level: int
         (float, -0.0, 0.0),
         (datetime, NOON, NOON.astimezone(timezone.utc)),
         (tuple[str, Decimal], ("a", Decimal("1.0")), ("a", Decimal("1.00"))),
+        (User, User(1, "ann"), User(1, "Ann")),
     ],
 )
 def test_equal_keys_are_one_key(kind: Any, one: Any, other: Any) -> None:
@@ -229,3 +242,16 @@ def test_a_value_that_contains_itself_is_refused() -> None:
     with pytest.raises((CommandError, RecursionError)):
         run(lambda m: m.t.update(a=endless))
     assert not run(lambda m: len(m.t))
+
+
+def test_a_value_that_grows_deeper_is_refused_while_it_can_still_be_read() -> None:
+    form = ValueType(Revision, "revisions")
+    stored = form.keep(Revision())
+    with pytest.raises((TypeError, RecursionError)):
+        for _ in range(20_000):
+            stored = form.keep(Revision(form.fetch(stored)))
+
+    def read_below(frames: int) -> Any:
+        return read_below(frames - 1) if frames else form.fetch(stored).before is not None
+
+    assert read_below(40)

@@ -68,6 +68,19 @@ def test_an_inherited_migrate_runs_once() -> None:
         assert Bench(later, before=filled()).migrate()(lambda m: m.seats["s1"].euros) == 100
 
 
+def test_the_converter_of_a_base_class_runs_although_earlier_leaves_it_out() -> None:
+    def to_cents(old: OldSeat) -> OldSeat:
+        return OldSeat(old.euros * 100)
+
+    def release(base: Any, version: int, **body: Any) -> Any:
+        return type("Seats", (base,), body, name="seats", version=version, earlier=[First])
+
+    in_cents = release(First, 2, step=converts("seats")(to_cents))
+    for body in ({}, {"step": converts("seats")(to_cents)}):  # with its own, it jumps on purpose
+        run = Bench(release(in_cents, 3, **body), before=filled()).migrate()
+        assert run(lambda m: m.seats["s1"].euros) == 100
+
+
 def test_a_new_type_is_not_stored_like_its_base() -> None:
     def label(old: Cents) -> str:
         return text(old)
