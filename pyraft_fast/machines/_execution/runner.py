@@ -153,6 +153,7 @@ class CommandRun:
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
+            transaction.is_open = False  # even if `end` cannot be called, the next command runs
             transaction.end()
 
     def dry_run(self, words: Any) -> Any:
@@ -173,6 +174,7 @@ class CommandRun:
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
+            transaction.is_open = False
             transaction.end()
 
     def read(self, words: Any) -> Any:

@@ -111,6 +111,8 @@ class MachineTransaction:
         """Start a command. Raises CommandError inside a write, whose changes `end` would drop."""
         if self.is_open and self.is_write and not self.in_direct_read():
             self.refuse_nested(self.command, command)
+        if self.parts:  # the last `end` has failed, as it may when memory runs out
+            self.end()
         self.command = command
         self.is_write = is_write
         self.looks, self.waited = [] if may_wait else None, None

@@ -141,3 +141,19 @@ def test_threads_may_use_a_class_for_the_first_time_together() -> None:
             assert len(set(pool.map(inspect, range(4)))) == 1
     finally:
         sys.setswitchinterval(interval)
+
+
+@pytest.mark.parametrize("call", ["write", "dry_run"])
+def test_a_command_whose_end_fails_leaves_nothing_to_the_next(
+    call: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def out_of_memory(_: Any) -> None:
+        raise MemoryError
+
+    run = Bench(Tickets)
+    words = ["tickets.next", "a"]
+    command = run.versions.executor.writes["tickets.next"](words)
+    with monkeypatch.context() as patch, pytest.raises(MemoryError):
+        patch.setattr(type(run.lineage.transaction), "end", out_of_memory)
+        command.write(run.node, words) if call == "write" else command.dry_run(words)
+    assert run.command("tickets.next", "b") == ([2, "a"] if call == "write" else [1, None])
