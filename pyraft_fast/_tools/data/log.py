@@ -74,6 +74,7 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
     sessions, is_known = Sessions(), past.first == 1
     void: set[bytes] = set()  # the ids of results without effect, on which later ones may build
     recent: deque[ResultHeader] = deque(maxlen=RECENT_RESULTS_MAX)  # that took effect
+    spent: deque[bytes] = deque(maxlen=RECENT_RESULTS_MAX)  # states that are surely over
     for entry in timeline.walk(past, timeline.surely_before(past, since_ms)):
         head = entry.head
         if entry.gap:
@@ -91,11 +92,11 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
         results = [ResultHeader._make(words[1:]) for words in found]
         # A copy of an entry that took effect may be skipped, but its results stand.
         ids = {header.id for header in results}.difference(old.id for old in results and recent)
-        if any(_is_void(header, head, void) for header in results):
+        # Of two results that were computed from one state, only the first can take effect.
+        if any(_is_void(header, head, void) or header.base in spent for header in results):
             void |= ids
             continue
         verdict = sessions.judge(head.incarnation, head.start, head.batch)
-        # Of two results that were computed from one state, only the first can take effect.
         is_second = verdict != FRESH and any(
             old.base == new.base and old.id != new.id for new in results for old in recent
         )
@@ -104,6 +105,8 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
             continue
         recent.extend(header._replace(results=b"") for header in results)
         void.difference_update(header.id for header in results)
+        if verdict == FRESH and is_known:  # whether all parts have arrived, only the data show
+            spent.extend(header.base for header in results if not header.parts)
         if (verdict == FRESH or not is_known) and entry.wall_ms >= since_ms:
             yield entry
 

@@ -242,14 +242,13 @@ def test_log_leaves_out_results_that_build_on_a_skipped_entry(
     assert line.startswith("3 ")
 
 
-def test_log_leaves_out_results_that_build_on_a_batch_that_was_computed_twice(
-    tmp_path: Path,
-) -> None:
+@pytest.mark.parametrize("second", [1, 2], ids=["same batch", "next batch"])
+def test_log_leaves_out_the_second_results_from_one_state(tmp_path: Path, second: int) -> None:
     def computed(index: int, batch: int, base: bytes) -> bytes:
         header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1)]
         return entry(index, (SYSTEM_OFFSET, header), (0, ["orders.clear"]), batch=batch)
 
-    twice = computed(1, 1, b""), computed(2, 1, b"")
+    twice = computed(1, 1, b""), computed(2, second, b"")
     add_entries(tmp_path, 1, 4, *twice, computed(3, 2, b"2"), computed(4, 2, b"1"))
     lines = command("log", tmp_path)[1].splitlines()[:-1]
     assert [line.split()[0] for line in lines] == ["1", "4"]
