@@ -161,9 +161,7 @@ class Repair:
         cause = self._guard.search.describe([*differing.values()])
         culprit = self._culprit()
         if is_majority and self._host.store.level < rules.RECURRING_DIFFERENCES:
-            # For next time, when the culprit may be known; this repair does not wait.
-            self._versions.want(rules.RECURRING_DIFFERENCES)
-            culprit = ""
+            culprit = ""  # this repair does not wait for the level
         if is_majority:
             text = f"{cause} on {nodes(differing)}, so the majority's data count"
             if self._repairs.is_suspect(culprit):
@@ -203,6 +201,9 @@ class Repair:
         self._undecided_at = self._due_at = None
         self._tell(declaration.text)
         self._events.note(f"data were repaired at entry {index}")
+        if declaration.is_majority and self._versions.is_current:
+            # For next time. Every node asks, because the declaring one may die first.
+            self._versions.want(rules.RECURRING_DIFFERENCES)
         if is_wrong and not self._versions.has_others:  # the declaring node was removed meanwhile
             self._host.log_error(KEPT)
             is_wrong = False

@@ -255,3 +255,13 @@ def test_a_script_that_differs_on_a_minority_raises_the_level_and_is_suspended_l
             one_differs(node, script(OURS))
             assert info(node)["commands_suspended"] == suspended
             eventually(lambda: node.store.level == rules.RECURRING_DIFFERENCES)
+
+
+def test_a_repair_raises_the_level_although_another_node_declared_it(tmp_path: Path) -> None:
+    log, batch = FakeLog(), _entry.Batch()
+    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_OFFSET)
+    log.append(batch.take(), 1)
+    with started(tmp_path, log) as node:
+        join_others(node)
+        declare(node, 1)
+        eventually(lambda: node.store.level == rules.RECURRING_DIFFERENCES)
