@@ -240,6 +240,10 @@ class Clients:
         future.set(answer.value)
         return True
 
+    def _needs_snapshot(self, machine: Machine) -> bool:
+        leader = self.simulation.leader()
+        return bool(leader and machine.raft and machine.raft.log.last + 1 < leader.raft.log.first)
+
     def _answered(self, pending: Pending, value: Any) -> None:
         if pending.is_over:
             return
@@ -251,7 +255,7 @@ class Clients:
             value = Uncertain(str(value))
         if isinstance(value, Uncertain):
             # Logs are so short here that a node may need snapshots even after a planned restart.
-            if "snapshot install" in str(value):
+            if "snapshot install" in str(value) or self._needs_snapshot(pending.machine):
                 pending.may_be_doubt = False
             self._over(pending, Outcome.UNKNOWN, None)
         elif isinstance(value, RaftException):

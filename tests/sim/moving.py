@@ -59,15 +59,16 @@ class Moving:
     def arrives(self, sender: Stream, receiver: Stream) -> None:
         """Record that part of a message has arrived."""
         raft, other = receiver.process.machine.raft, sender.process.machine
-        if raft is None or other.raft is None:
-            return
-        if raft.known.get(other.nid) != other.raft.incarnation:
+        if raft is None:
             return
         key = (raft.incarnation, other.nid)
+        if raft.is_leader:  # also from a node that has died since
+            self.pieces[key] = self.pieces.get(key, 0) + 1
+        if other.raft is None or raft.known.get(other.nid) != other.raft.incarnation:
+            return
         if raft.leader == other.nid:
             self.arrived[key] = raft.ticks
         elif raft.is_leader:
-            self.pieces[key] = self.pieces.get(key, 0) + 1
             self.left[key] = raft.ticks
 
     # Called by the checks

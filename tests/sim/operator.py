@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from tests.sim.machine import Machine
     from tests.sim.run import Simulation
 
+UNNOTICED_SECONDS = 0.2  # until the nodes have compared their digests
 CHANGE_SECONDS = 5.0  # a requested change happens within this time or not at all
 
 
@@ -130,6 +131,9 @@ class Operator:
             ):
                 self.forgetful = None
         elif machine is not None and machine.is_of_the_past:
+            if machine.raft and machine.raft.incarnation not in self.simulation.checks.of_the_past:
+                machine.is_rotten = machine.is_of_the_past = False  # the copy had no usable log
+                return
             seen_by = [other.nid for other in self.machines() if self._has_seen(other, machine)]
             require(not seen_by, "a rolled-back node is refused", machine.nid, seen_by)
         elif (
@@ -191,7 +195,9 @@ class Operator:
         leader = self.simulation.leader()
         if leader is None:
             return "nobody leads"
-        raft = leader.raft
+        raft, struck = leader.raft, self.simulation.diverging.struck
+        if struck is not None and self.simulation.world.now < struck + UNNOTICED_SECONDS:
+            return "a node has got another result, which nobody may know yet"
         if raft.log.commit < raft.term_start or raft.log.config_index > raft.log.commit:
             return f"leader {leader.nid} has not committed its term or membership"
         for machine in self.machines():

@@ -15,7 +15,7 @@ from collections import Counter
 from typing import Any, Final, NamedTuple
 
 from tests.sim.kinds import REST_SECONDS, Client, Kind
-from tests.sim.lines import is_doubtful, is_refused
+from tests.sim.lines import LOST, is_doubtful, is_refused
 
 TAKERS: Final = 5
 ALONE: Final = 4
@@ -47,6 +47,12 @@ class Pop(NamedTuple):
         if isinstance(value, list):
             return str(value[1])
         return value if type(value) is str else ""
+
+    @property
+    def is_uncertain(self) -> bool:
+        """Whether the node has answered that it does not know the outcome."""
+        answer = self.answer.result() if self.answer.done() else LOST
+        return answer is not LOST and is_doubtful(answer)
 
 
 class Queues(Kind):
@@ -151,6 +157,8 @@ class Queues(Kind):
     async def _stand_in_line(self) -> None:
         """Check that blocked clients are served in the order of their arrival."""
         key = self.key("line")
+        while not self.simulation.members():  # a leader hands over to a higher priority
+            await asyncio.sleep(0.01)
         machine = self.random.choice(self.simulation.members())
         pusher = Client(self.lines)
         await pusher.insist("blpop", key, "0.001")
@@ -203,10 +211,8 @@ class Queues(Kind):
 
     def _doubts(self) -> int:
         """Count the elements that may have been popped without their clients' knowledge."""
-        if self.is_calm:
-            return 0
         logged = {words[-1] for words in self.simulation.checks.effects if words[0] in POPS}
-        return sum(
-            pop.words[-1] in logged and pop.words[0] != "blmove" and not pop.element
-            for pop in self.pops
-        )
+        pops = [pop for pop in self.pops if pop.words[-1] in logged and pop.words[0] != "blmove"]
+        if self.is_calm:  # a node that still fetches snapshots may answer UNCERTAIN
+            return sum(pop.is_uncertain for pop in pops)
+        return sum(not pop.element for pop in pops)
