@@ -11,14 +11,9 @@ so up to twice the limit can pass around the moment when it ends.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Annotated
-
-from msgspec import Meta
 
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table
-
-Amount = Annotated[int, Meta(ge=0)]
 
 
 @dataclass
@@ -43,7 +38,7 @@ class Limits(Machine):
     used: Table[str, Used]
 
     @write
-    def use(self, name: str, limit: int, seconds: float | None = None, amount: Amount = 1) -> Use:
+    def use(self, name: str, limit: int, seconds: float | None = None, amount: int = 1) -> Use:
         """Uses `amount` if it fits within `limit`, which resets after `seconds`."""
         before = self.amount(name)
         if before + amount > limit:
@@ -55,7 +50,7 @@ class Limits(Machine):
         return Use(True, limit - before - amount, self._seconds_left(name))
 
     @write(grows=False)
-    def give_back(self, name: str, amount: Amount = 1) -> int:
+    def give_back(self, name: str, amount: int = 1) -> int:
         """Makes `amount` available again; returns the amount still in use."""
         if name in self.used:
             self.used[name].amount = max(0, self.used[name].amount - amount)

@@ -9,11 +9,10 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule, TypedQueue
+from pyraft_fast.ready import Changed, Config, Limits, Locks, Queue, Schedule, TypedQueue
 from pyraft_fast.ready.schedule import Run
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench as Writer
@@ -137,16 +136,27 @@ def test_a_stored_run_in_the_repeated_hour_can_be_completed(every: float | None)
     assert write(lambda jobs: jobs.done("a", due.astimezone(timezone.utc)))
 
 
-def test_the_writes_of_a_schedule_keep_their_released_code() -> None:
-    """Other code raises a cluster below level 5, which ends its way back. Change helpers."""
-    writes = {name: one for name, one in shape_of(Schedule).methods.items() if one.is_write}
-    assert {name: fingerprint(one.function) for name, one in writes.items()} == {
-        "at": 541141939,
-        "cancel": 2975868063,
-        "claim": 1940785267,
-        "done": 2563345211,
-        "every": 30186035,
-    }
+RELEASED_CODES = {  # as 0.5.0 computes them
+    Config: {"remove": 1760143941, "set": 3890009236},
+    Limits: {"give_back": 421127760, "use": 16919890},
+    Locks: {"release": 443367478, "renew": 2886567653, "take": 1064022975},
+    Queue: {
+        "done": 2463823717, "give_back": 1100894478, "put": 2031506490, "renew": 80822292,
+        "retry": 332491460, "take": 3478126580,
+    },
+    Schedule: {
+        "at": 1248837367, "cancel": 3683563491, "claim": 2648480695, "done": 3271040639,
+        "every": 737881463,
+    },
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("kind", RELEASED_CODES)
+def test_the_writes_keep_their_released_code(kind: Any) -> None:
+    """A log from below level 5 opens only with that code, annotations included. Change helpers."""
+    shape = shape_of(kind)
+    codes = {name: shape.code(one) for name, one in shape.methods.items() if one.is_write}
+    assert codes == RELEASED_CODES[kind]
 
 
 def test_a_run_that_nobody_finishes_comes_again(run: Staged) -> None:
@@ -196,15 +206,6 @@ def test_a_quota_is_given_back(run: Staged) -> None:
     assert run("limits.give_back", "disk", 5) == 3
     assert run("limits.use", "disk", 10, None, 3)["left"] == 4
     assert run("limits.give_back", "other", 5) == 0
-
-
-def test_a_negative_amount_does_not_widen_a_limit() -> None:
-    with Cluster(Limits) as cluster:
-        with pytest.raises(CommandError, match=">= 0"):
-            cluster[Limits].use("ann", 1, amount=-5)
-        with pytest.raises(CommandError, match=">= 0"):
-            cluster[Limits].give_back("ann", -5)
-        assert [cluster[Limits].use("ann", 1).is_granted for _ in range(2)] == [True, False]
 
 
 def test_watchers_are_told_what_changed_since_they_looked(run: Staged) -> None:
