@@ -60,7 +60,8 @@ class Level4ValueType(ValueType):
     def __init__(self, exact: ValueType) -> None:
         for name in (*SHARED, "is_fixed", "has_limits", "has_generated"):
             setattr(self, name, getattr(exact, name))
-        traits, self.escapes_null, self._decode = exact.traits, False, decoder_of(exact)
+        traits, self._decode = exact.traits, decoder_of(exact)
+        self.escapes_null = self.has_enums = False
         self._is_unusual = self._decode is None or any(map(_has_json_keys, traits.parts))
         self._has_hooks = any(record.post_init for record in traits.records)
 

@@ -19,7 +19,9 @@ class Traits:
         scalars = [part for part in parts if isinstance(part, Scalar)]
         records = self.records = [part for part in parts if isinstance(part, RecordCodec)]
         fields = [field for record in records for field, _ in record.fields]
-        self.kinds = {type(info) for scalar in scalars for info in scalar.infos}
+        infos = [info for scalar in scalars for info in scalar.infos]
+        self.kinds = {type(info) for info in infos}
+        self.enums = {info.cls for info in infos if isinstance(info, kinds.EnumType)}
         self.classes = tuple(record.cls for record in records)
         self.has_parts = not isinstance(codec, Scalar)
         self.is_mutable = any(part.is_mutable for part in parts)

@@ -9,6 +9,8 @@ for a value that has parts. Each conversion is one pass of the type's codec.
 
 from __future__ import annotations
 
+from contextlib import suppress
+from enum import Enum
 from typing import Any, Final
 
 import msgspec
@@ -77,6 +79,7 @@ class ValueType:
         self.is_simple: bool = self.declared.kind in SIMPLE
         self.is_fixed: bool = self.declared is self and not traits.is_mutable
         self.escapes_null = mistakes_none(self.codec)
+        self.has_enums = bool(traits.enums)
 
     # Words
 
@@ -184,6 +187,8 @@ class ValueType:
             return str(key)
         if type(key) is float and key - key != 0:
             return _refuse_nan(str(key))
+        if self.has_enums and not self.root.fits(key):
+            key = self._with_own_members(key)
         try:
             order: Any = "deterministic" if self.traits.has_sets else None
             data = msgspec.to_builtins(
@@ -192,6 +197,13 @@ class ValueType:
         except TypeError:  # one of pydantic's types, or a set that msgspec cannot sort
             data = self.plain(key, False)
         return self._text(data)
+
+    def _with_own_members(self, key: Any) -> Any:
+        """A member of another enum counts by its name, as it does in a value."""
+        if isinstance(key, (Enum, tuple, frozenset)) or type(key) in self.classes:
+            with suppress(msgspec.ValidationError):  # no item has such a key
+                return self.fetch(encode(self.root.lower(key, ENCODE)), STORE)
+        return key
 
     def _text(self, data: Any) -> str:
         data = escape_null(data) if self.escapes_null else data

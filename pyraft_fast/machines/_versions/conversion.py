@@ -8,7 +8,10 @@ command writes the item. So items keep their position and expiry.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from enum import Enum
+from functools import wraps
+from itertools import product
 from typing import Any, Final
 
 from pyraft_fast._commands.state.computed import Interrupted
@@ -16,6 +19,7 @@ from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import FieldMigration
 from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.codecs import ENCODE
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -33,6 +37,47 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
             f"{step.function.__name__} cannot convert {title}[{name!r}]: "
             f"{type(error).__name__}: {explained(error)}"
         ) from None
+
+
+def keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any]:
+    """The converter, which fails if it has translated an enum's member by its value.
+
+    To pydantic, the old `IntEnum` member BOOKED is just 1, which may be HELD now.
+    """
+
+    def convert(old: Any) -> Any:
+        before = {*_members_in(step.old.root.lower(old, ENCODE))}
+        new = step.function(old)
+        after = {*_members_in(form.root.lower(new, ENCODE))}
+        for cls, name in after:
+            for was in (kind[name] for kind, name in before if issubclass(kind, int | str)):
+                is_lost = was.name in cls.__members__ and (cls, cls[was.name].name) not in after
+                if is_lost and was.value == cls[name].value:
+                    raise TypeError(
+                        f"{was!r} has become {cls[name]!r}; write {cls.__name__}[member.name]"
+                    )
+        return new
+
+    return wraps(step.function)(convert) if _renumbers(step.old, form) else step.function
+
+
+def _renumbers(old: ValueType, new: ValueType) -> bool:
+    """Whether a member has another value in an enum of the same name."""
+    return any(
+        member.value != after.__members__.get(name, member).value
+        for before, after in product(old.traits.enums, new.traits.enums)
+        if before.__name__ == after.__name__
+        for name, member in before.__members__.items()
+    )
+
+
+def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
+    """Classes and names, because the members of an `IntEnum` equal those of any other."""
+    if isinstance(data, Enum):
+        yield from [(type(data), data.name)] * (data.name in type(data).__members__)
+    elif isinstance(data, dict | list | tuple):
+        for part in data.items() if isinstance(data, dict) else data:
+            yield from _members_in(part)
 
 
 class Conversion:

@@ -15,7 +15,7 @@ from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
 from pyraft_fast.machines._classes.timers import TimerTable, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
-from pyraft_fast.machines._versions.conversion import Converter, converted
+from pyraft_fast.machines._versions.conversion import Converter, converted, keeping_names
 from pyraft_fast.machines._versions.lineage import Lineage, Release
 from pyraft_fast.machines._versions.schema import (
     TABLE,
@@ -50,11 +50,12 @@ def _is_replaced(view: StoreView, name: str) -> bool:
     return name in view.set_names or (name in view.changes and name not in view.held)
 
 
-def _checked(release: Release, field: str) -> FieldMigration:
+def _checked(release: Release, field: str, is_replayed: bool) -> FieldMigration:
     """The step for a field. A converter of timers must return calls that their writes accept."""
     step, table = release.shape.steps[field], release.tables.get(field)
     if not isinstance(table, TimerTable):
-        return step
+        form = release.part_of(field).form_of(field)
+        return step if is_replayed else step._replace(function=keeping_names(step, form))
     return step._replace(
         function=wraps(step.function)(lambda old: table.checked(step.function(old)))
     )
@@ -71,7 +72,8 @@ class Migration:
     ) -> None:
         self._lineage = lineage
         self._transaction = lineage.transaction
-        self._steps = {name: _checked(release, name) for name in release.shape.steps}
+        is_replayed = stored is not None
+        self._steps = {name: _checked(release, name, is_replayed) for name in release.shape.steps}
         self._drops = release.shape.drops
         self._stored = lineage.described if stored is None else stored
         self._schema = self._stored.schema

@@ -4,11 +4,12 @@ import re
 from dataclasses import dataclass, replace
 from datetime import datetime, time, timezone
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, IntEnum
 from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
+from pydantic import create_model
 
 from pyraft_fast import Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError
@@ -42,6 +43,34 @@ def test_a_member_of_an_earlier_enum_is_stored_by_its_name() -> None:
     before = holding(list[old], [old(1, OLD.CANCELLED)])
     after = converting(before, list[old], list[new], lambda value: value)
     assert after(lambda m: m.t["a"]) == [new(1, NEW.CANCELLED)]
+
+
+@dataclass(frozen=True)
+class Booking:
+    state: NEW
+
+
+@pytest.mark.parametrize(
+    ("kind", "key"),
+    [(NEW, lambda it: it), (tuple[NEW, int], lambda it: (it, 1)), (Booking, Booking)],
+)
+def test_a_member_of_an_earlier_enum_is_a_key_by_its_name(kind: Any, key: Any) -> None:
+    bench = Bench(machine({"t": dict[kind, int]})).migrate()
+    bench(lambda m: m.t.__setitem__(key(OLD.CANCELLED), 7))
+    assert bench(lambda m: m.t.copy()) == {key(NEW.CANCELLED): 7}
+    assert bench(lambda m: (m.t.get(key(OLD.CANCELLED)), None in m.t)) == (7, False)
+
+
+def test_a_converter_must_not_translate_a_member_by_its_number() -> None:
+    before, after = IntEnum("State", "BOOKED CANCELLED"), IntEnum("State", "HELD BOOKED CANCELLED")
+    old, new = (create_model("Visit", states=(list[kind], ...)) for kind in (before, after))
+    stored = holding(old, old(states=[*before]))
+    with pytest.raises(CommandError, match=r"CANCELLED: 2> has become .*write State\[member.name]"):
+        converting(stored, old, new, lambda value: new(states=value.states))
+    advised = converting(
+        stored, old, new, lambda value: new(states=[after[m.name] for m in value.states])
+    )
+    assert [m.name for m in advised(lambda m: m.t["a"]).states] == ["BOOKED", "CANCELLED"]
 
 
 def test_a_member_that_another_enum_lacks_is_refused_unless_it_was_renamed() -> None:
