@@ -125,8 +125,10 @@ class MachineCommand:
             is_internal=any(other.is_internal for other in methods),
         )  # fmt: skip
         if method.is_write:
-            mark(handler, idle=partial(self._dry_run, method), grows=method.grows)
-            mark(handler, applied=run.write, prepare=self._preparing(version))
+            mark(handler, applied=run.write, prepare=self._preparing(version), grows=method.grows)
+            # Followers call overdue timers too, and slow ones must not hold up every node.
+            if method not in release.shape.timers.values():
+                mark(handler, idle=partial(self._dry_run, method))
         return handler
 
     def _dry_run(self, method: Method, node: Any, words: Words) -> Any:
@@ -189,6 +191,8 @@ def waiting(
     """
     transaction, is_write = run.transaction, executor is not None
     if transaction.looks is None:
+        if executor is not None and run.name in executor.timer_writes:
+            raise CommandError("a write cannot wait while a timer runs it: set another timer")
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
     keys = set(transaction.looks)

@@ -83,6 +83,7 @@ class Level4ValueType(ValueType):
 
     def keep(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
         if self.is_simple:
+            value = value if type(value) is self.kind else msgspec.convert(value, self.kind)
             return ValueType.keep(self, value, before, has_limits)
         traits = self.traits
         lowers = self._is_unusual or self._has_hooks or traits.has_sets or traits.has_zones

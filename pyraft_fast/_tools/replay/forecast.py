@@ -12,6 +12,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.registry import Registry
+from pyraft_fast.machines._versions.schema import record_fields, renamings
 
 
 def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list[str]]:
@@ -41,11 +42,16 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
 
 
 def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
-    """The fields that a release removes, and the values that the running one cannot read."""
+    """What a release removes or renames, and the values that the running one cannot read."""
     entry, release, name = lineage.entry, lineage.newest, lineage.name
     fields = entry.schema if entry.version == release.version else ()
     found = [release.evolution(field, entry) for field in fields]
     removed = [path for one in found for path in one.removed]
+    if not fields:  # a migration is not compared field by field, but it deletes these too
+        stored = (
+            path for field, kind in entry.schema.items() for path in record_fields(field, kind)
+        )
+        removed = sorted(release.dropped.keys() & {*stored} - entry.removed.keys())
     removals = [
         f"deletes {name}.{path}" for path in (*entry.removed, *removed) if path in release.dropped
     ]
@@ -54,6 +60,12 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
     ]
     idle = release.dropped.keys() - {*entry.removed, *removed}
     notes = [f"drops names {path}, but no removed field is stored there" for path in sorted(idle)]
+    removals += [
+        f"renames {renaming} in {name}.{field}"
+        for field, old in entry.labels.items()
+        if field not in release.shape.steps or fields
+        for renaming in renamings(old, release.labels.get(field, {}))
+    ]
     return removals, notes + [
         f"{name}.{note}; the running release cannot read such values, in the rollout or after a "
         "rollback"

@@ -31,6 +31,7 @@ class Savepoint:
         self.outer: Savepoint | None = transaction.savepoint
         self._noted: set[tuple[int, str]] = set()
         self._objects: dict[int, Any] = {}
+        self._orders: dict[int, tuple[dict[str, Any], list[str]]] = {}
         self._steps: list[Callable[[], Any]] = [
             partial(setattr, transaction, "assignments", transaction.assignments)
         ]
@@ -48,6 +49,13 @@ class Savepoint:
             self.keep(view.held.get(name))
             if self.outer is not None:
                 self.outer.note(view, name)
+
+    def note_order(self, items: dict[str, Any]) -> None:
+        """One of the items that the write has set is about to lose its position."""
+        if id(items) not in self._orders:
+            self._orders[id(items)] = items, [*items]
+        if self.outer is not None:
+            self.outer.note_order(items)
 
     def keep(self, value: Any) -> None:
         """Remember the contents of an object, and of all objects in it."""
@@ -74,6 +82,8 @@ class Savepoint:
             transaction.assignments.undo()
         for step in reversed(self._steps):
             step()
+        for items, names in self._orders.values():
+            items.update({name: items.pop(name) for name in names if name in items})
 
 
 def _put_back(items: dict[str, Any], name: str, value: Any) -> None:

@@ -218,7 +218,7 @@ class Query:
             values = {name: table.fetch(name) for name in self._touched if table.has(name)}
         else:
             values = {table.name_of(key): value for key, value in assigned.items()}
-            self._touched.update(table.in_order())
+            self._touched.update(table.in_order(), values)
             self.fetch = values.__getitem__
         for name, value in values.items():
             end = self._indexer.end_of(name)

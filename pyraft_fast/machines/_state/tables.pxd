@@ -24,6 +24,7 @@ cdef class StoredFields(StoreView):
     cpdef get(self, str name)
 
 
+@cython.collection_type("mapping")  # for `match`
 cdef class StoredDict(StoreView):
     cdef public ValueType names
     cdef public ValueType form

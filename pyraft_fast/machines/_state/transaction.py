@@ -398,6 +398,10 @@ class StoreView:
         """Remove an item that is there."""
         self.check_write(name)
         self.remember(name)
+        if self.transaction.savepoint is not None and (
+            name in self.set_names or name in self.changes
+        ):
+            self.transaction.savepoint.note_order(self.held if name in self.held else self.changes)
         self.held.pop(name, None)
         self.set_names.discard(name)
         self.deadlines.pop(name, None)

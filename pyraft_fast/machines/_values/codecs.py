@@ -221,9 +221,13 @@ class Scalar(Codec):
             data = leaves.without_zeros(value) if purpose.is_key else value
         elif kind is str or kind is int:
             is_own = is_own or value in self._members
+            if kind is str and not is_own and purpose.is_call and bytes in self._classes:
+                return value.encode("utf-8", "surrogateescape")  # or it would pass for base64
         elif kind is time:
             leaves.check_time(value)
-        elif not is_own and isinstance(value, Enum):
+        elif (
+            not is_own and isinstance(value, Enum) and (purpose.is_strict or not purpose.is_stored)
+        ):
             data = leaves.own_member(value, self._classes)
         if purpose.is_strict and not is_own:
             self.lift(decode(encode(data)), purpose)

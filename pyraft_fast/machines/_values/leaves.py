@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime, time, timezone
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, Flag
 from typing import Any, cast
 from zoneinfo import ZoneInfo
 
@@ -40,13 +40,30 @@ def check_time(value: time) -> None:
 
 
 def own_member(value: Enum, classes: Iterable[Any]) -> Enum:
-    """Translate a member of another enum, by name if possible, since `auto()` may renumber it."""
+    """Translate a member of another enum, by name if possible, since `auto()` may renumber it.
+
+    Its value counts only if it was renamed: the enums are related, and the other lacks its name.
+    """
+    names = type(value).__members__
     for member in (m for cls in classes if issubclass(cls, Enum) for m in cls.__members__.values()):
-        if value.name in type(member).__members__:
-            return cast(Enum, type(member)[value.name])
-        if member.value == value.value and member.name in type(value).__members__:
+        cls = type(member)
+        if value.name in cls.__members__:
+            return cast(Enum, cls[value.name])
+        if issubclass(cls, Flag) and value.name not in names and (parts := members_of(value)):
+            bits = value.value - sum(part.value for part in parts)  # those without a name
+            return cls(bits | sum(own_member(part, [cls]).value for part in parts))
+        is_related = cls.__name__ == type(value).__name__ or names.keys() & cls.__members__.keys()
+        is_renamed = member.name not in names and (is_related or member == value)
+        if member.value == value.value and not is_renamed:
             raise TypeError(f"{value!r} would come back as {member!r}")
     return value
+
+
+def members_of(value: Enum) -> list[Any]:
+    """The single flags in a `Flag`. Any other member stands for itself."""
+    if not isinstance(value, Flag):
+        return [value]
+    return [flag for flag in type(value) if flag.value.bit_count() == 1 and flag in value]
 
 
 def without_zeros(value: Decimal) -> Decimal:

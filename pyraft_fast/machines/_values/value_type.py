@@ -202,7 +202,7 @@ class ValueType:
         """A member of another enum counts by its name, as it does in a value."""
         if isinstance(key, (Enum, tuple, frozenset)) or type(key) in self.classes:
             with suppress(msgspec.ValidationError):  # no item has such a key
-                return self.fetch(encode(self.root.lower(key, ENCODE)), STORE)
+                return self.fetch(encode(self.root.lower(key, STORE)))
         return key
 
     def _text(self, data: Any) -> str:
@@ -234,6 +234,10 @@ class ValueType:
         purpose = STORE_LIMITED if has_limits else STORE
         if self.is_simple:
             if type(value) is not self.kind:
+                if self.kind is bytes and isinstance(
+                    value, str
+                ):  # msgspec would take it for base64
+                    raise TypeError("it is a str: call .encode()")
                 value = msgspec.convert(value, self.kind)
             if not storable(value):
                 raise TypeError("neither a number past 64 bits nor half a character can be stored")

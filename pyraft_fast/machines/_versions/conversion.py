@@ -20,6 +20,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import FieldMigration
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.codecs import ENCODE
+from pyraft_fast.machines._values.leaves import members_of
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -74,7 +75,8 @@ def _renumbers(old: ValueType, new: ValueType) -> bool:
 def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
     """Classes and names, because the members of an `IntEnum` equal those of any other."""
     if isinstance(data, Enum):
-        yield from [(type(data), data.name)] * (data.name in type(data).__members__)
+        known = type(data).__members__
+        yield from ((type(data), one.name) for one in members_of(data) if one.name in known)
     elif isinstance(data, dict | list | tuple):
         for part in data.items() if isinstance(data, dict) else data:
             yield from _members_in(part)

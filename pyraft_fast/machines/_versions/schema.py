@@ -145,6 +145,17 @@ def relabelings(where: str, old: Labels, new: Labels) -> list[str]:
     ]
 
 
+def renamings(old: Labels, new: Labels) -> list[str]:
+    """The stored data that would get another name, as in "CANCELED to CANCELLED"."""
+    return [
+        f"{name} to {other}"
+        for path, names in old.items()
+        for name, stored in names.items()
+        for other, declared in new.get(path, {}).items()
+        if declared == stored and name not in new[path] and other not in names
+    ]
+
+
 def withdrawn(old: list[Labels], new: Labels) -> Labels:
     """The numbered members that the enums in `new` have lost. The data may still hold them."""
     found: Labels = {}

@@ -82,3 +82,13 @@ def test_a_write_is_computed_while_those_before_it_are_in_flight() -> None:
         player.step("write", [])
         player.step("write", *([f"m.a['{key}'] = len(m.a)", "note()"] for key in "abc"))
     assert sizes[0] == sizes[1] == sizes[2] < sizes[3]  # the last three ran on plain objects
+
+
+@pytest.mark.parametrize("before", [[], ["m.rows[1] = R('ann')"]])
+def test_an_index_has_the_new_keys_of_a_dict_that_was_assigned(before: list[str]) -> None:
+    assign = "m.rows = like(m.rows, {2: R('cy'), 3: R('bob')})"
+    queries = "out = m.by.keys(), pages(m.by, limit=1, reverse=False)"
+    source = program(classes=MEMBER).replace(
+        "int, dict(by=Index('rows'))", "R, dict(by=Index('rows', 'name'))"
+    )
+    play(source, [("write", before), ("write", [assign, queries])])

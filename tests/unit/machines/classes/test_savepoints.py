@@ -43,6 +43,11 @@ class Stock(Machine):
             self.other(Stock).take(name)
 
     @write
+    def sell_out(self, name: str) -> None:
+        del self.articles[name]
+        raise LookupError
+
+    @write
     def wreck(self) -> None:
         self.articles.clear()
         self.articles["new"] = Article(9)
@@ -115,3 +120,14 @@ def test_a_read_of_another_machine_stores_nothing() -> None:
 
     with Cluster(Bids, Report, nodes=1) as cluster:
         assert cluster[Report].update(False) == cluster[Report].update(True) == [3, 9, 5]
+
+
+def test_items_that_a_failed_call_has_removed_return_to_their_positions() -> None:
+    def add_and_fail(stock: Stock) -> None:
+        stock.articles.update({name: Article(1) for name in ("ann", "bob", "cy")})
+        with contextlib.suppress(LookupError):
+            stock.other(Stock).sell_out("ann")
+
+    bench = Bench(Stock)
+    bench(add_and_fail)
+    assert bench(lambda stock: [*stock.articles]) == ["ann", "bob", "cy"]

@@ -312,3 +312,33 @@ def test_a_release_without_the_command_is_told_and_keeps_the_timer(
 def test_a_mistake_shows_when_the_timer_is_set(statement: Any, error: Any, message: str) -> None:
     with pytest.raises(error, match=message):
         Bench(Desk)(lambda desk: statement(desk.timers))
+
+
+class Patient(Machine):
+    timers: Timers[Patient]
+
+    @write
+    def plan(self) -> None:
+        self.timers.after(1, key="late").take()
+
+    @write(waits=True)
+    def take(self) -> None:
+        self.wait(1)
+
+    @read
+    def error(self) -> str:
+        return self.timers["late"].error
+
+
+def test_a_timer_whose_write_waits_is_told_that_it_cannot() -> None:
+    with Cluster(Patient) as cluster:
+        cluster[Patient].plan()
+        cluster.pass_time(1.1)
+        assert "cannot wait while a timer runs it" in cluster[Patient].error()
+
+
+def test_a_timer_is_never_tried_on_the_node_that_calls_it() -> None:
+    """Followers call overdue timers too, so slow ones would hold up every node."""
+    table = Bench(Patient).node.worker.table
+    assert table.resolve("patient.timers").idle is None
+    assert table.resolve("patient.plan").idle is not None

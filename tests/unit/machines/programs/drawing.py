@@ -134,6 +134,8 @@ class Drawing:
             # one, and a release cannot compare them. Plain objects have no such rules.
             lines = [line for line in lines if not re.search("deepcopy| == ", line)]
             lines = [line for line in lines if not self._makes_records(line)]
+        if lines and rng.random() < 0.3:
+            lines.append(f"undone(m, {self._line(statements.REMOVING)!r})")
         return lines + ["raise Undo"] * (rng.random() < 0.12)
 
     def _line(self, templates: list[str]) -> str:

@@ -94,11 +94,15 @@ def ranks(fields: Any) -> tuple[Any, ...]:
 class PlainIndex:
     """The queries of an index. Items with equal fields are in the order of their keys."""
 
-    def __init__(self, table: dict[Any, Any], index: Index[Any], equal: Any = ()) -> None:
-        self._table, self._index, self._equal = table, index, equal
+    def __init__(self, m: Any, index: Index[Any], equal: Any = ()) -> None:
+        self._m, self._index, self._equal = m, index, equal
+
+    @property
+    def _table(self) -> dict[Any, Any]:
+        return self._m.rows
 
     def __getitem__(self, fields: Any) -> PlainIndex:
-        return PlainIndex(self._table, self._index, ranks(fields))
+        return PlainIndex(self._m, self._index, ranks(fields))
 
     def entries(self) -> list[tuple[Any, Any]]:
         count = len(self._equal)
@@ -160,7 +164,7 @@ class Plain:
         )  # fmt: skip
 
     def _with_indexes(self, m: Any) -> Any:
-        vars(m).update((name, PlainIndex(m.rows, one)) for name, one in self._indexes.items())
+        vars(m).update((name, PlainIndex(m, one)) for name, one in self._indexes.items())
         return m
 
     def read(self, function: Callable[[Any], Any]) -> Any:

@@ -7,6 +7,7 @@ import enum
 import sys
 from collections import deque
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import lru_cache
 from types import CodeType, ModuleType
 from typing import Any, Final
@@ -15,6 +16,7 @@ import attrs
 import msgspec
 import pydantic
 
+from pyraft_fast import Machine
 from pyraft_fast.protocol.replies import Map
 
 IMPORTS: Final = """
@@ -34,7 +36,8 @@ from msgspec import Meta, Struct
 from pydantic import BaseModel
 from pyraft_fast import Index, Machine, Stored, Table, Timers, converts, read, write
 from tests.unit.machines.programs.scope import Colour, Rank, Undo
-from tests.unit.machines.programs.scope import f1_of, first, only, outcomes, pages
+from tests.unit.machines.programs.scope import f1_of, first, like, matched, only, outcomes
+from tests.unit.machines.programs.scope import pages, undone
 UTC = timezone.utc
 """
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
@@ -55,6 +58,27 @@ def only(value: Any, kind: type) -> Any:
     if type(value) is not kind:
         raise LookupError
     return value
+
+
+def like(table: Any, items: dict[Any, Any]) -> Any:
+    """Items that can be assigned to a table. The plain model needs its own kind of dict."""
+    made = type(table)() if isinstance(table, dict) else {}
+    made.update(items)
+    return made
+
+
+def matched(table: Any) -> Any:
+    """What a mapping pattern sees."""
+    match table:
+        case {**items}:
+            return items
+
+
+def undone(m: Any, line: str) -> None:
+    """Run a statement in an inner call that fails. The plain model has nothing to do."""
+    if isinstance(m, Machine):
+        with suppress(Undo):
+            m.other(type(m)).run([line, "raise Undo"])
 
 
 def f1_of(row: Any) -> Any:

@@ -22,10 +22,18 @@ m.lists[K].append(V)
 m.lists[K].insert(0, V)
 out = m.rows.setdefault(I, R)
 """.strip().splitlines()
+REMOVING: Final = """
+F.popitem()
+F.clear()
+F[K] = F.pop(K)
+m.lists.clear()
+m.rows.clear()
+""".strip().splitlines()
 DICTS: Final = """
 D[K] = V
 D.update({K: V, K: V, K: V})
 out = D[K]
+out = matched(D)
 out = D.get(K), K in D, len(D), bool(D)
 out = D.get(None), None in D
 del D[K]
@@ -85,6 +93,7 @@ ROWS: Final = """
 m.rows[I] = R
 m.rows[I] = R
 del m.rows[I]
+m.rows = like(m.rows, {I: R, I: R})
 m.rows[I], m.rows[I] = m.rows[I], m.rows[I]
 EDIT(m.rows[I])
 EDIT(first(m.rows.values()))

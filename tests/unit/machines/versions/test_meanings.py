@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass, replace
 from datetime import datetime, time, timezone
 from decimal import Decimal
-from enum import Enum, IntEnum
+from enum import Enum, Flag, IntEnum
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -13,6 +13,7 @@ from pydantic import create_model
 
 from pyraft_fast import Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, release
@@ -76,8 +77,24 @@ def test_a_converter_must_not_translate_a_member_by_its_number() -> None:
 def test_a_member_that_another_enum_lacks_is_refused_unless_it_was_renamed() -> None:
     with pytest.raises(CommandError, match=r"PAID.* would come back as .*CANCELLED"):
         holding(OLD, NEW.PAID)
+    with pytest.raises(CommandError, match=r"LOST.* would come back as .*CANCELLED"):
+        holding(OLD, Enum("Shipping", "NEW LOST").LOST)
     renamed = Enum("Renamed", "BOOKED CANCELED")
     assert holding(renamed, OLD.CANCELLED)(lambda m: m.t["a"]) is renamed.CANCELED
+
+
+def test_flags_of_an_earlier_enum_are_stored_by_their_names() -> None:
+    old, new = Flag("Needs", "RAMP HELPER"), Flag("Needs", "ROOM RAMP HELPER")
+    assert holding(new, old.RAMP | old.HELPER)(lambda m: m.t["a"]) == new.RAMP | new.HELPER
+    assert holding(new, old(0))(lambda m: m.t["a"]) == new(0)
+
+
+def test_a_text_in_place_of_bytes_is_not_read_as_base64() -> None:
+    with pytest.raises(CommandError, match=r"call .encode\(\)"):
+        holding(bytes, "password")
+    record = account(("secret", bytes))
+    form = ValueType(record, "argument")
+    assert form.read(form.plain(record(1, "password")), True) == record(1, b"password")
 
 
 def test_a_record_of_another_class_must_not_lose_a_renamed_field() -> None:

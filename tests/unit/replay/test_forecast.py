@@ -1,0 +1,29 @@
+"""What `versions --program` says that a release would do to the data."""
+
+from enum import Enum
+
+from pyraft_fast._tools.replay.forecast import forecast
+from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import account, release
+
+
+def holding(kind, value) -> Bench:
+    bench = Bench(machine({"t": dict[str, kind]})).migrate()
+    bench(lambda m: m.t.update(a=value))
+    return bench
+
+
+def test_a_migration_that_drops_a_field_of_a_record_says_so() -> None:
+    old = account(("fax", str, ""))
+    new = release(holding(old, old(1, "555")), {"t": dict[str, account()]}, drops=["t[].fax"])
+    found = forecast(new.store, new.versions, {})
+    assert "deletes m.t[].fax" in found["changes"]
+    assert found["warnings"] == found["refused"] == []
+
+
+def test_a_member_that_gets_another_name_is_listed() -> None:
+    """The author may have meant to respell CANCELED, and to insert a member before it."""
+    old, new = Enum("State", "BOOKED CANCELED"), Enum("State", "BOOKED ARRIVED CANCELLED")
+    bench = Bench(machine({"t": dict[str, new]}), before=holding(old, old.CANCELED))
+    changes = forecast(bench.store, bench.versions, {})["changes"]
+    assert "renames CANCELED to ARRIVED in m.t" in changes
