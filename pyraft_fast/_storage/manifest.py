@@ -31,18 +31,22 @@ def write_manifest(folder: str, newest: Head, disk: Disk = OS_DISK) -> bool:
 def check_log_end(folder: str, nid: str, disk: Disk = OS_DISK) -> None:
     """Raise DamagedFile if the newest segments of a log are missing. Raises StorageError."""
     segments = find_segments(disk, folder, nid)
-    if not segments:
-        return
-    last = segments[-1]
-    identity = last.head.identity
-    match read_small(NodeFile.MANIFEST.path(folder, nid), disk):
-        case [identity.cluster, identity.incarnation, int(newest)] if newest > last.head.sequence:
-            raise DamagedFile(
-                f"the log files after {last.path} are missing, and the node may have acknowledged "
-                "writes in them. Put them back if you can. Otherwise, if the other nodes still "
-                "serve, move this node's files away and start it with -e. Run "
-                "`pyraft-fast recover` if no other node has the data"
-            )
+    if segments and has_lost_end(folder, segments[-1].head, disk):
+        raise DamagedFile(
+            f"the log files after {segments[-1].path} are missing, and the node may have "
+            "acknowledged writes in them. Put them back if you can. Otherwise, if the other nodes "
+            "still serve, move this node's files away and start it with -e. Run "
+            "`pyraft-fast recover` if no other node has the data"
+        )
+
+
+def has_lost_end(folder: str, last: Head, disk: Disk = OS_DISK) -> bool:
+    """Whether the manifest names a newer segment than `last`."""
+    identity = last.identity
+    match read_small(NodeFile.MANIFEST.path(folder, identity.nid), disk):
+        case [identity.cluster, identity.incarnation, int(newest)]:
+            return newest > last.sequence
+    return False
 
 
 def remains(folder: str, nid: str, disk: Disk = OS_DISK) -> list[str]:

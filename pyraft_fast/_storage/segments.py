@@ -168,17 +168,24 @@ def damaged(path: str, offset: int, reason: str) -> DamagedFile:
     )
 
 
-def find_segments(disk: Disk, folder: str, nid: str) -> list[Segment]:
+def find_segments(disk: Disk, folder: str, nid: str, is_strict: bool = True) -> list[Segment]:
     """List a node's log segments, oldest first.
 
     Raises DamagedFile if a segment or its header is missing, NewerFile for an unknown format, and
-    StorageError if the log is unreadable or belongs to another node.
+    StorageError if the log is unreadable or belongs to another node. Without `is_strict`, segments
+    may be missing or cut off, and those without a header are left out.
     """
-    listed = names.segments(list_folder(disk, folder), nid)
-    found = [_read_head(disk, names.joined(folder, each.name)) for each in listed]
+    found = []
+    for each in names.segments(list_folder(disk, folder), nid):
+        try:
+            found.append(_read_head(disk, names.joined(folder, each.name), is_strict))
+        except DamagedFile:
+            if is_strict:
+                raise
     found.sort(key=lambda segment: segment.head.sequence)
     for older, newer in pairwise(found):
-        if newer.head.sequence != older.head.sequence + 1:
+        step = newer.head.sequence - older.head.sequence
+        if step != 1 and (is_strict or not step):
             reason = (
                 f"it is segment {newer.head.sequence} of the log, and the one before it is "
                 f"{older.head.sequence} ({older.path}): files are missing"
@@ -194,7 +201,7 @@ def find_segments(disk: Disk, folder: str, nid: str) -> list[Segment]:
     return found
 
 
-def _read_head(disk: Disk, path: str) -> Segment:
+def _read_head(disk: Disk, path: str, is_strict: bool) -> Segment:
     with failing("read", path), opened(disk, path) as fd:
         data = read_exactly(disk, fd, _HEAD_BYTES_MAX, 0)
         size = disk.size(fd)
@@ -204,7 +211,7 @@ def _read_head(disk: Disk, path: str) -> Segment:
         raise too_new(path, error) from error
     except StorageError as error:
         raise damaged(path, 0, str(error)) from error
-    if size != head.size_bytes:
+    if size != head.size_bytes and is_strict:
         raise damaged(path, size, f"it has {size} bytes and should have {head.size_bytes}")
     return Segment(path, head, begin)
 

@@ -62,7 +62,7 @@ class Clocks:
         self._since = 0.0  # when this node began to lead
         self._stale_until = 0.0  # the others' shifts may date from before the clock was advanced
         self._steady_to_log_ms: int | None = None
-        self._warned_at: dict[str, float] = {}
+        self._warn_at: dict[str, float] = {}  # for each clock that is off
 
     @property
     def _follows_wall(self) -> bool:
@@ -156,9 +156,11 @@ class Clocks:
         now = self._loop.time()
         for who, ms in off.items():
             if abs(ms) <= WRONG_MS:
-                self._warned_at.pop(who, None)
-            elif now - self._warned_at.get(who, -WARN_AGAIN_SECONDS) >= WARN_AGAIN_SECONDS:
-                self._warned_at[who] = now
+                self._warn_at.pop(who, None)
+            elif now >= self._warn_at.setdefault(
+                who, now + WAIT_SECONDS
+            ):  # a shift may be under way
+                self._warn_at[who] = now + WARN_AGAIN_SECONDS
                 way = "ahead of" if ms > 0 else "behind"
                 self._host.log_warn(
                     f"the clock of {who} is {abs(ms) / 1000:.1f} s {way} the cluster's time: "

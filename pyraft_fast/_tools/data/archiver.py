@@ -36,6 +36,10 @@ POLL_SECONDS: Final = 0.5
 TIDY_SECONDS: Final = 20.0
 FULL_SECONDS: Final = 2.0  # between tries on a full disk
 FULL_ADVICE: Final = "Free some space, or start this command again with a shorter --keep"
+SHORTER: Final = (
+    "its log ends at entry {}. If that lasts, it has lost entries: keep this archive, and start "
+    "this command again with a new folder"
+)
 FILE_BYTES: Final = 16 * MIB  # a file of entries is closed past this
 MERGE_FILES: Final = 600  # small files that become one
 SNAPSHOT_SECONDS_MAX: Final = 24 * 3600.0
@@ -206,6 +210,9 @@ class Archiver:
             self.last, self._term = last, term
         elif commit > last:
             self._skip_to(self._snapshot_index if self._snapshot_index > last else commit)
+        elif commit < last:
+            self._wait_for("the cluster", SHORTER.format(commit))
+            return
         if self.last >= commit and self._is_restorable():
             self.current_at = time.monotonic()
         if self._awaited:

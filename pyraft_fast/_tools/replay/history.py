@@ -1,7 +1,7 @@
 """Reads a node's history from its snapshots and log files.
 
 It never writes. It accepts the files of a node that was killed or is still running, and copies made
-while it ran. If the log ends early, it reports why.
+while it ran. If the log ends early or has a gap, it reports why.
 """
 
 from __future__ import annotations
@@ -16,10 +16,11 @@ from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, hea
 from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast._server.link.members import Members, read_members
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import OsDisk, failing
-from pyraft_fast._storage.segments import find_segments, read_segment
+from pyraft_fast._storage.disk import OsDisk, failing, opened, read_exactly
+from pyraft_fast._storage.manifest import has_lost_end
+from pyraft_fast._storage.segments import Segment, find_segments
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
-from pyraft_fast._storage.write_groups import BrokenGroup, parse_group
+from pyraft_fast._storage.write_groups import WriteGroup, parse_group
 from pyraft_fast.errors import ConfigError, DamagedFile
 
 
@@ -103,8 +104,14 @@ class NodeHistory(History):
         folder, shown = _listed(files)
         self.nid = _chosen_node(files, shown, nid)
         self.disk = _PinningDisk(folder, shown)
-        self._segments = find_segments(self.disk, folder, self.nid)
-        self._newest = read_segment(self.disk, self._segments[-1])  # the node may still be writing
+        self._segments = find_segments(self.disk, folder, self.nid, is_strict=False)
+        if not self._segments:
+            raise DamagedFile(
+                f"no log file in {folder} has an intact header. To restore the data of a snapshot, "
+                "name that file in place of the folder"
+            )
+        self._newest = self._read(self._segments[-1])  # the node may still be writing
+        self._has_lost_end = folder in files and self._lacks_newest(folder, shown)
         for name in reversed(names.snapshots(shown, self.nid)):
             try:
                 self._take(names.joined(folder, name.name))
@@ -114,6 +121,19 @@ class NodeHistory(History):
         self.first = 0 if first is None else header(first).index
         if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
             self.members = read_members(first[HEADER_SIZE:])
+
+    def _read(self, segment: Segment) -> bytes:
+        with failing("read", segment.path), opened(self.disk, segment.path) as fd:
+            return read_exactly(self.disk, fd, segment.head.size_bytes, 0)
+
+    def _lacks_newest(self, folder: str, shown: list[str]) -> bool:
+        """Whether the log once went on after its last readable file."""
+        last, listed = self._segments[-1], names.segments(shown, self.nid)
+        if not has_lost_end(folder, last.head):
+            return False
+        return (
+            names.segments(os.listdir(folder), self.nid) == listed
+        )  # or the node has just begun one
 
     def _take(self, path: str) -> None:
         meta: Meta = verify_snapshot(path, self.disk)
@@ -130,8 +150,11 @@ class NodeHistory(History):
                     waiting.pop()
                 if record and index > behind:
                     waiting.append((index, record))
+                elif record:
+                    self.ended = ""  # any damage lies before the entries that are wanted
             while waiting and waiting[0][0] <= commit:
                 yield waiting.popleft()[1]
+                self.ended = ""  # callers see the cause of a gap first
         self.uncommitted = len(waiting)
         for _, record in waiting:
             yield record
@@ -139,28 +162,45 @@ class NodeHistory(History):
     def _written(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
         """The log's groups in the order they were written, as (commit index, [(index, record)]).
 
-        An empty record means that the log was reset and continues after that index.
+        An empty record means that the log was reset, or that it goes on after a damaged file.
         """
-        self.ended = ""
+        self.ended, sequence = "", self._segments[0].head.sequence
         for segment in self._segments:
-            is_newest = segment is self._segments[-1]
-            data = self._newest if is_newest else read_segment(self.disk, segment)
-            offset = segment.begin
-            while (group := parse_group(data, segment.head, offset)) is not None:
-                if isinstance(group, BrokenGroup):
-                    self.ended = (
-                        f"{segment.path} is incomplete from offset {offset} on, which is normal "
-                        f"after a crash or in a copy of a running node: {group.reason}"
-                        if group.blank
-                        else f"{segment.path} is damaged at offset {offset}: {group.reason}"
-                    )
-                    return
-                records = [
-                    (found.index, b"" if found.kind == KIND_RESET else data[at : at + found.length])
-                    for at, found in group.records
-                ]
-                yield group.state.commit, records
-                offset = group.end
+            is_broken = bool(self.ended)
+            if segment.head.sequence != sequence:
+                is_broken, self.ended = (
+                    True,
+                    f"log files before {segment.path} are missing or damaged",
+                )
+            if is_broken:
+                self.warnings += {self.ended}.difference(self.warnings)
+                yield 0, [(0, b"")]
+            sequence = segment.head.sequence + 1
+            yield from self._groups(segment)
+        if self._has_lost_end and not self.ended:
+            self.ended = f"the log files after {self._segments[-1].path} are missing or damaged"
+
+    def _groups(self, segment: Segment) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
+        """The same for one segment. Sets `ended` if it cannot be read to its end."""
+        data = self._newest if segment is self._segments[-1] else self._read(segment)
+        size, offset = len(data), segment.begin
+        data = data.ljust(segment.head.size_bytes, b"\0")
+        while isinstance(group := parse_group(data, segment.head, offset), WriteGroup):
+            records = [
+                (found.index, b"" if found.kind == KIND_RESET else data[at : at + found.length])
+                for at, found in group.records
+            ]
+            yield group.state.commit, records
+            offset = group.end
+        if size < len(data):
+            self.ended = f"{segment.path} is cut off after {size} of {len(data)} bytes"
+        elif group is not None:
+            self.ended = (
+                f"{segment.path} is incomplete from offset {offset} on, which is normal after a "
+                f"crash or in a copy of a running node: {group.reason}"
+                if group.blank
+                else f"{segment.path} is damaged at offset {offset}: {group.reason}"
+            )
 
 
 def _listed(files: Sequence[str]) -> tuple[str, list[str]]:

@@ -363,6 +363,19 @@ def test_an_archiver_outlasts_an_outage_a_restart_and_a_gap(cluster: Any, tmp_pa
     assert moment(tmp_path) == (30, 32)
 
 
+def test_an_archiver_is_not_current_while_the_log_is_shorter_than_its_own(
+    cluster, tmp_path
+) -> None:
+    said: list[str] = []
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, said.append)
+    follower.step()
+    follower._client, current_at = FakeCluster(tmp_path), follower.current_at
+    follower._client.grow(5)
+    follower.step()
+    assert follower.current_at == current_at
+    assert "its log ends at entry 5" in said[-1]
+
+
 def test_an_archiver_takes_a_snapshot_after_a_repair(cluster: Any, tmp_path: Path) -> None:
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
     for command_ in ((0, ["set", "k", "v"]), (0, ["set", REPAIR, "v"]), (SYSTEM_OFFSET, [REPAIR])):

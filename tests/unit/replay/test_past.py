@@ -9,9 +9,13 @@ import pytest
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import header
 from pyraft_fast._native._wire import HardState
+from pyraft_fast._storage.disk import OS_DISK
+from pyraft_fast._storage.manifest import write_manifest
+from pyraft_fast._storage.segments import find_segments
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
+from pyraft_fast._tools.data.rewind import NEVER, find_moment
 from pyraft_fast._tools.replay.history import NodeHistory
-from pyraft_fast.errors import ConfigError
+from pyraft_fast.errors import ConfigError, StorageError
 from tests.unit.storage.model import CLUSTER, INCARNATION, NID, SEGMENT_BYTES, record
 
 
@@ -90,6 +94,46 @@ def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> No
     past = NodeHistory([str(path)])
     assert [index for index, _ in entries(past)] == list(range(1, 10))
     assert "is incomplete" in past.ended
+
+
+HARMS = {
+    "flipped": lambda path, data: path.write_bytes(data.replace(b"x" * 100, b"y" * 100, 1)),
+    "cut off": lambda path, data: path.write_bytes(data[: len(data) // 2]),
+    "no header": lambda path, data: path.write_bytes(bytes(64) + data[64:]),
+    "deleted": lambda path, data: path.unlink(),
+}
+
+
+def harmed(folder: Path, harm: str, place: int) -> NodeHistory:
+    wal = log_in(folder)
+    for index in range(1, 301):
+        append(wal, index, index, commit=index)
+    snapshot(folder, 150)
+    wal.close()
+    newest = find_segments(OS_DISK, str(folder), NID)
+    write_manifest(str(folder), newest[-1].head)
+    path = Path(newest[place].path)
+    HARMS[harm](path, path.read_bytes())
+    return NodeHistory([str(folder)])
+
+
+@pytest.mark.parametrize("harm", HARMS)
+def test_damage_before_a_snapshot_costs_no_later_entry(tmp_path: Path, harm: str) -> None:
+    past = harmed(tmp_path, harm, 1)
+    assert find_moment(past, NEVER, NEVER).last == 300
+    assert len(past.warnings) == 1
+    with pytest.raises(StorageError, match=r"\.log .*nearest .* and --before-index 151"):
+        find_moment(past, 150, NEVER)
+
+
+@pytest.mark.parametrize("place", [-2, -1])
+@pytest.mark.parametrize("harm", HARMS)
+def test_damage_after_a_snapshot_is_told_with_a_way_out(tmp_path: Path, harm, place) -> None:
+    past = harmed(tmp_path, harm, place)
+    with pytest.raises(StorageError, match=r"\.log .*nearest") as caught:
+        find_moment(past, NEVER, NEVER)
+    advised = int(str(caught.value).rpartition(" ")[2])
+    assert 200 < find_moment(past, advised, NEVER).last == advised - 1
 
 
 def test_files_that_go_meanwhile_can_still_be_read(tmp_path: Path) -> None:

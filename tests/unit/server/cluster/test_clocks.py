@@ -86,8 +86,18 @@ def test_a_clock_that_jumps_is_corrected_and_time_goes_on() -> None:
 def test_one_wrong_clock_of_three_is_named_and_nothing_else() -> None:
     leader = Leader({"2": HOUR, "3": MOVED_MS // 2})
     assert leader.clocks.is_settled and not leader.shifts
+    leader.loop.now += WAIT_SECONDS
+    leader.clocks.update_status(leader.status)
     (line,) = leader.warned
     assert "node 2 is 3600.0 s ahead" in line
+
+
+def test_a_shift_that_is_under_way_is_not_blamed_on_a_clock() -> None:
+    leader = Leader({}, clock_shift_ms=HOUR)
+    (leader.store.shift_ms,) = leader.shifts
+    leader.loop.now += WAIT_SECONDS
+    leader.clocks.update_status(leader.status)
+    assert not leader.warned
 
 
 def test_a_rebooted_machine_follows_the_clocks_of_the_others() -> None:
