@@ -1,4 +1,4 @@
-"""Tells the other nodes of a machine's write that runs for long, or has crashed its process.
+"""Tells the other nodes of a machine's command that runs for long, or has crashed its process.
 
 The serving process cannot do that itself, since the write may keep the GIL. If this node is lost,
 the next leader then knows which call to distrust; see `_server.stage.suspects`.
@@ -38,7 +38,7 @@ class CallWatch:
             self._is_announced = True
             RAN.pack_into(self._mark, RAN_AT, call.ran_ms)
             self._send(call.encode())
-            is_stuck = call.ran_ms >= call.limit_ms + GRACE_MS
+            is_stuck = 0 < call.limit_ms <= call.ran_ms - GRACE_MS
             if is_stuck and self._serial != self._stuck_serial:
                 self._stuck_serial = self._serial
                 self._complain(f"is stuck in {call.command}; restart it with kill -9")

@@ -1,4 +1,4 @@
-"""Names the machine's write that a serving process is running, in case it hangs or crashes.
+"""Names the machine's command that a serving process is running, in case it hangs or crashes.
 
 The mark is a small file that both processes map. So consensus can read it while the program keeps
 the GIL or after it has died, and the next start finds it too. Writing it takes no system call.
@@ -38,7 +38,7 @@ class RunningCall(NamedTuple):
     command: str = ""  # "" in the note which says that the call has ended
     checksum: int = 0  # of its arguments
     ran_ms: int = 0
-    limit_ms: int = 0
+    limit_ms: int = 0  # 0 for a read
     has_crashed: bool = False  # its process is gone
     term: int = 0  # in which it began
 

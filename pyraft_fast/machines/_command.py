@@ -106,6 +106,7 @@ class MachineCommand:
         """A plain function, since the handler table reads a command's properties from it."""
         method, run, methods = self._methods[version], self.runs[version], self._methods.values()
         release, transaction, find = self._lineage.releases[version], self._transaction, self.find
+        executor, local_name = self._executor, self.local_name
 
         def write(node: Any, words: Words) -> Any:
             transaction.notes.check_write(method.name)  # a read may have looked this function up
@@ -114,7 +115,9 @@ class MachineCommand:
         def read(node: Any, words: Words) -> Any:
             if transaction.is_open and transaction.in_direct_read():
                 return _in_between(transaction, find(words), words)
-            return find(words).read(words)
+            if words[0] is local_name:
+                return find(words).read(words)
+            return executor.run_read(find(words), words)
 
         handler = write if method.is_write else read
         handler.__doc__ = method.help

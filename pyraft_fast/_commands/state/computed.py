@@ -99,6 +99,8 @@ class Executor:
         self.idle: set[str] = set()  # the writes whose last call here changed nothing
         # Runs a write outside the stage, to see whether it needs the log; see `CallSupervisor`.
         self.dry_run: Callable[[Callable[[Any], Any], Any], Any] = lambda run, words: run(words)
+        # Runs a read that a connection has sent, which its client may take from node to node.
+        self.run_read: Callable[[Any, Any], Any] = lambda run, words: run.read(words)
 
     def is_timer(self, words: list[Any]) -> bool:
         """Whether a call runs a timer: `write key due_ms [error [command]]`, without an error."""

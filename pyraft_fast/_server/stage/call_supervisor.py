@@ -4,6 +4,8 @@ Before a call runs, the *mark* names it (`_ipc.call_mark`). If it takes too long
 interrupts it. If it costs its node, the others hear of it from that node's consensus process, and
 run it in a forked child from then on (`suspects`). If that child dies or hangs too, the call fails
 with an error that no client retries.
+
+A read is only marked. While one node is stuck in it, the others refuse that very call.
 """
 
 from __future__ import annotations
@@ -25,7 +27,13 @@ from pyraft_fast._native._entry import packb
 from pyraft_fast._native._system import report_crashes
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.stage.suspects import GUILTY_COMMAND_SECONDS, CallId, Suspects, Trial
+from pyraft_fast._server.stage.suspects import (
+    GUILTY_COMMAND_SECONDS,
+    REPORT_SECONDS_MAX,
+    CallId,
+    Suspects,
+    Trial,
+)
 from pyraft_fast._server.stage.watchdog import Watchdog, where
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import CommandError, ProtocolError, TryAgain
@@ -36,6 +44,7 @@ T = TypeVar("T")
 NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
 LONG_CALL_MS: Final = 1000  # after which another node's call is logged
+STUCK_READ_MS: Final = 3000  # less than a client waits before it tries the next node
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
 
 
@@ -54,7 +63,8 @@ class CallSupervisor:
         self._names: dict[str, str] = {}
         self._sandbox: Sandbox | None = None  # it has seen every call so far
         self._log_at = 0.0
-        executor.dry_run = self._dry_run
+        self._stuck_reads: dict[str, tuple[CallId, float]] = {}  # by node, with their expiry
+        executor.dry_run, executor.run_read = self._dry_run, self._run_read
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""
@@ -95,7 +105,11 @@ class CallSupervisor:
         return True
 
     def _report(self, nid: str, call: call_mark.RunningCall) -> None:
-        if call.has_crashed and self._is_log_due():
+        is_read = bool(call.command and not call.limit_ms)
+        self._stuck_reads.pop(nid, None)
+        if is_read and call.ran_ms >= STUCK_READ_MS:
+            self._stuck_reads[nid] = call[:2], self._system.monotonic() + REPORT_SECONDS_MAX
+        if call.has_crashed and not is_read and self._is_log_due():
             self._host.log_warn(
                 f"node {nid} ended while it ran {call.command}; that call will be tried in a "
                 "separate process"
@@ -103,7 +117,8 @@ class CallSupervisor:
         elif call.ran_ms >= LONG_CALL_MS and self._is_log_due():  # it may keep that node's GIL
             seconds = call.ran_ms // 1000
             self._host.log_warn(f"{call.command} has run for {seconds} s on node {nid}")
-        self.suspects.report(nid, call)
+        if not is_read:
+            self.suspects.report(nid, call)
 
     def second_passed(self) -> None:
         """Repeat the verdicts, for nodes that have restarted or missed them."""
@@ -160,6 +175,30 @@ class CallSupervisor:
             raise self._executor.abort(self._interrupted(call_id, error))[3] from None
         finally:
             self.end()
+
+    def _run_read(self, run: Any, words: list[Any]) -> Any:
+        """Run a machine's read. Raises TryAgain if another node is stuck in the same call.
+
+        Other calls of the command go on, since that node may just have been frozen.
+        """
+        if self.watchdog.command:  # inside a write, whose mark must stay
+            return run.read(words)
+        try:
+            checksum = crc32(packb(words[1:]))
+        except CommandError:  # Python objects, which no client has sent
+            return run.read(words)
+        for nid, (call_id, expiry) in self._stuck_reads.items() if self._stuck_reads else ():
+            if call_id == (run.name, checksum) and self._system.monotonic() < expiry:
+                raise TryAgain(
+                    f"'{run.name}' was not executed: node {nid} has been running the same call for "
+                    "seconds. If it never ends, restart that node with kill -9"
+                )
+        self._serial += 1
+        LAYOUT.pack_into(self._mark, 0, 0, 0, 0, checksum, run.name.encode(), self._serial)
+        try:
+            return run.read(words)
+        finally:
+            SERIAL.pack_into(self._mark, SERIAL_AT, 0)
 
     def _id_of(self, words: list[Any]) -> CallId:
         """A timer counts by its key and its command, since each attempt has another time."""

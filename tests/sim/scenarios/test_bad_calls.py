@@ -57,6 +57,12 @@ class Photos(Machine):
         return self.done
 
     @read
+    def measure(self, how: str) -> int:
+        if how:
+            process().machine.fail_in_call(how)
+        return 1
+
+    @read
     def failures(self) -> int:
         return sum(one.failures for one in self.timers.values())
 
@@ -81,6 +87,20 @@ def test_a_bad_call_costs_one_node_however_often_it_is_sent(cluster, how, verdic
     assert cluster.client().call("photos.shrink", "fine") == 1
     assert cluster.client().info()["raft_commands_isolated"] == "photos.shrink"
     assert "photos.shrink" in cluster.leader().log
+
+
+def test_an_endless_read_costs_one_node_wherever_it_is_sent_again(cluster):
+    first, *others = cluster.nodes
+    cluster.client(first).send("photos.measure", "hang")
+    cluster.run(4)
+    for node in others:
+        assert cluster.client(node).send("photos.measure", "hang").error.startswith("TRYAGAIN")
+        assert cluster.client(node).call("photos.measure", "") == 1
+    assert lost(cluster) == [first]
+    first.kill()
+    cluster.run(2)
+    cluster.client(others[0]).send("photos.measure", "hang")
+    cluster.run_until(lambda: others[0].is_paused)  # the refusal has ended with its cause
 
 
 def test_a_call_that_has_only_begun_to_hang_when_leadership_moves_costs_one_node(cluster):
