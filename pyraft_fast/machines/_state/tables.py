@@ -12,6 +12,7 @@ from itertools import chain, filterfalse
 from typing import Any, Final
 
 import msgspec
+from msgspec.inspect import AnyType, StrType
 
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
@@ -94,7 +95,7 @@ class StoredFields(StoreView):
                 raise AttributeError(f"{self.title}.{name} has no value yet, and no default")
             form = self.codecs[name]
             value = form.fetch(default)
-            if not form.is_fixed:
+            if not form.is_fixed and not self.transaction.is_snapshot:
                 self.held[name] = value
         return value
 
@@ -123,6 +124,9 @@ class StoredDict(StoreView):
         self.names = names
         self.form = self.value_codec = form
         self.has_texts = names.kind is str  # for keys
+        self.loses_numbers = (
+            bool(names.traits.kinds & {StrType, AnyType}) and not names.traits.has_parts
+        )
         self.is_simple = form.is_simple
         self.simple_kind = form.kind if form.is_simple else None
         self.attribute = title.partition(".")[2]  # of the machine
@@ -170,6 +174,9 @@ class StoredDict(StoreView):
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
         name = names.name(key)
+        if self.loses_numbers and type(key) is int:
+            self.loses_numbers = False  # one warning is enough
+            logger.warning("the key %d of %s will come back as a str", key, self.title)
         if self.spellings is not None and not self.has(name):
             return self.spellings.find(key, name)
         return name
@@ -180,6 +187,8 @@ class StoredDict(StoreView):
         if type(key) is kind or not self.names.is_simple:
             return self.name_of(key)
         hash(key)
+        if kind is str and isinstance(key, str):  # `str` would give the name of an enum's member
+            return str.__str__(key)
         try:
             return self.name_of(kind(key)) if kind(key) == key else None  # as 1.0 and True equal 1
         except (TypeError, ValueError, OverflowError):

@@ -84,7 +84,7 @@ cdef class RecordCodec(Codec):
     cdef public bint is_array, is_recursive, shows_itself, has_extras
     cdef public object post_init
     cdef object _rebuild, _class
-    cdef bint _is_model, _is_renamed
+    cdef bint _is_model, _is_open, _is_renamed
     cdef list _slots
     cdef readonly dict stored_names
     cdef dict _blank

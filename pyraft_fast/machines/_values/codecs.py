@@ -42,6 +42,7 @@ TAG: Final = "@type"  # names the class of a value in a union of dataclasses
 GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
 UTC: Final = timezone.utc
 SEQUENCES: Final = (list, tuple, set, frozenset)
+BUFFERS: Final = (bytearray, memoryview)
 LISTED: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`
 CLASSES: Final = {
     kinds.NoneType: type(None), kinds.BoolType: bool, kinds.IntType: int, kinds.FloatType: float,
@@ -223,6 +224,8 @@ class Scalar(Codec):
             is_own = is_own or value in self._members
             if kind is str and not is_own and purpose.is_call and bytes in self._classes:
                 return value.encode("utf-8", "surrogateescape")  # or it would pass for base64
+        elif kind in BUFFERS and bytes in self._classes:
+            return bytes(value)  # or it would arrive as base64
         elif kind is time:
             leaves.check_time(value)
         elif (
@@ -277,6 +280,8 @@ class Anything(Scalar):
             return value
         if isinstance(value, LISTED) or isinstance(value, abc.Mapping):  # noqa: SIM101
             return descend(self.lower_parts, value, purpose)
+        if kind in BUFFERS:
+            return bytes(value)
         if isinstance(value, float | Decimal):
             return Scalar.lower(self, value, KEY if purpose.is_key else _lenient(purpose))
         if purpose.is_shown and models.has_own_output(kind):
@@ -503,7 +508,7 @@ class RecordCodec(Codec):
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
         self.post_init: Any = None
-        self.checks = records.checks_of(cls)
+        self.checks, self._is_open = records.checks_of(cls), records.takes_attributes(cls)
         self.set_fields([])
 
     def set_fields(self, fields: list[tuple[Any, Codec]]) -> None:
@@ -551,6 +556,8 @@ class RecordCodec(Codec):
                 f"this {type(value).__name__} has {min(unused, key=str)!r}, where the declared "
                 f"{self.cls.__name__} has {lacking[0]!r}: make one of the declared class from it"
             )
+        if unused and not self.has_extras:
+            records.warn_undeclared(self.cls, unused)
         return given
 
     def lower_fields(self, value: Any, purpose: Purpose) -> Any:
@@ -574,7 +581,9 @@ class RecordCodec(Codec):
             for check in self.checks:
                 check(value)
         if self._class is dict and purpose.is_strict and len(value) > len(data):
-            records.warn_undeclared(self.cls, frozenset(value.keys() - self._blank.keys()))
+            records.warn_undeclared(self.cls, value.keys() - self._blank.keys())
+        elif self._is_open and purpose.is_strict and len(value.__dict__) > len(self._slots):
+            records.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default

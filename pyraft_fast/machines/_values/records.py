@@ -212,12 +212,23 @@ def _check_constants(names: tuple[str, ...], value: Any) -> None:
             raise TypeError(f"{type(value).__name__}.{name} would not be stored: annotate it")
 
 
-def warn_undeclared(cls: Any, keys: frozenset[Any]) -> None:
-    """Type checkers allow more keys than a TypedDict declares, so they are not refused."""
-    if keys and cls not in _WARNED:
+def takes_attributes(cls: Any) -> bool:
+    """Whether a dataclass's instances can get attributes that no hook derives at each load."""
+    is_plain = dataclasses.is_dataclass(cls) and not post_init_of(cls)
+    return is_plain and cls.__dictoffset__ != 0
+
+
+def own_attributes(value: Any) -> set[str]:
+    """The public attributes of an instance, without cached properties."""
+    return {name for name in vars(value) if name[0] != "_" and not hasattr(type(value), name)}
+
+
+def warn_undeclared(cls: Any, names: set[Any]) -> None:
+    """These are not refused, because programs may rely on a record's type to strip them."""
+    if names and cls not in _WARNED:
         _WARNED.add(cls)
-        name, key = cls.__name__, min(keys, key=str)
-        logger.warning("%s does not declare %.100r, so such keys are not stored", name, key)
+        name = min(names, key=str)
+        logger.warning("%s does not declare %.100r, so that is not stored", cls.__name__, name)
 
 
 def hides_fields(cls: Any) -> bool:

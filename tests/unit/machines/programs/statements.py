@@ -93,7 +93,7 @@ ROWS: Final = """
 m.rows[I] = R
 m.rows[I] = R
 del m.rows[I]
-m.rows = like(m.rows, {I: R, I: R})
+m.rows = like(m.rows, {I: R, I: R}); out = pages(X, limit=1, reverse=Y)
 m.rows[I], m.rows[I] = m.rows[I], m.rows[I]
 EDIT(m.rows[I])
 EDIT(first(m.rows.values()))

@@ -97,6 +97,37 @@ def test_a_text_in_place_of_bytes_is_not_read_as_base64() -> None:
     assert form.read(form.plain(record(1, "password")), True) == record(1, b"password")
 
 
+@pytest.mark.parametrize("kind", [bytes, bytes | None, Any])
+@pytest.mark.parametrize("buffer", [bytearray, memoryview])
+def test_a_buffer_in_place_of_bytes_is_not_sent_as_base64(kind: Any, buffer: Any) -> None:
+    form = ValueType(kind, "argument")
+    assert form.read(form.plain(buffer(b"hello")), True) == b"hello"
+    assert form.take(form.reply(buffer(b"hello"), True)) == b"hello"
+
+
+def test_a_member_of_a_str_enum_finds_its_equal_key() -> None:
+    member = Enum("Role", {"ADMIN": "a"}, type=str).ADMIN
+    assert holding(int, 7)(lambda m: (member in m.t, m.t.get(member))) == (True, 7)
+
+
+def test_whatever_is_not_stored_as_it_was_given_is_logged(caplog) -> None:
+    holding(account(), {"cents": 1, "rights": 7})
+    record = account()
+    holding(record, record(1))(lambda m: setattr(m.t["a"], "is_closed", True))
+    Bench(machine({"t": dict[Any, int]}))(lambda m: m.t.update({7: 1, 8: 2}))
+    assert caplog.messages == [
+        "Account does not declare 'rights', so that is not stored",
+        "Account does not declare 'is_closed', so that is not stored",
+        "the key 7 of m.t will come back as a str",
+    ]
+
+
+def test_a_snapshot_keeps_no_change_to_a_field_that_was_never_set() -> None:
+    bench = Bench(machine({"fees": list[int]}))
+    bench.lineage.transaction.is_snapshot = True
+    assert bench.directly(lambda m: (m.fees.append(5), m.fees)[1]) == []
+
+
 def test_a_record_of_another_class_must_not_lose_a_renamed_field() -> None:
     phone, mobile = account(("phone", str, "")), account(("mobile", str, ""))
     with pytest.raises(CommandError, match=r"has 'phone', where the declared Account has 'mobile'"):
