@@ -20,6 +20,7 @@ from pyraft_fast._native._entry import (
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._storage import legacy, names, snapshot
 from pyraft_fast._storage.disk import OS_DISK, Disk, failing, read_file
+from pyraft_fast._storage.inputs import starts_as_text
 from pyraft_fast._storage.write_groups import (
     BrokenGroup,
     WriteGroup,
@@ -47,7 +48,7 @@ def lines(path: str, disk: Disk = OS_DISK) -> Iterator[str]:
     """
     with failing("read", path):
         top = read_file(disk, path, _HEAD_BYTES)
-    if top.lstrip()[:1] == b"{":
+    if starts_as_text(top, b"{"):
         return _legacy_lines(path)
     if snapshot.MAGIC.encode() in top or path.endswith(names.SNAPSHOT):
         return _snapshot_lines(path, disk)

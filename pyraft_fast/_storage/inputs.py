@@ -35,6 +35,11 @@ def read_top(path: str) -> bytes:
         return file.read(TOP_BYTES)
 
 
+def starts_as_text(top: bytes, starts: bytes | tuple[bytes, ...]) -> bool:
+    """Whether a file begins with this text. Ours begin with a length: 123 is "{" and zeros."""
+    return top.lstrip().startswith(starts) and b"\0" not in top[:4]
+
+
 @contextmanager
 def unpacked(name: str) -> Iterator[str]:
     """Yield a path from which the file's uncompressed content can be read any number of times.

@@ -119,7 +119,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     wal, members = dict(status.get("wal", {})), known_members(service)
     found.update(
         run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
-        cluster=service.link.cluster or status.get("cluster", 0),
+        cluster=service.link.cluster or shard.applier.members.cluster or status.get("cluster", 0),
         incarnation=shard.applier.incarnation,
         uptime_seconds=int(service.system.monotonic() - service.born),
         waiting_clients=service.waits.count_parked(),

@@ -29,12 +29,12 @@ from pyraft_fast._server.process.startup import make_folder
 from pyraft_fast._server.sharding.backups import refuse_old_groups, refuse_part
 from pyraft_fast._storage import legacy, names, snapshot
 from pyraft_fast._storage.disk import OS_DISK, failed, failing, replace_file
+from pyraft_fast._storage.inputs import starts_as_text
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.segments import is_blank
 from pyraft_fast.errors import CommandError, StorageError
 
 _TOP_BYTES: Final = 4096
-_TEXT_STARTS: Final = b"{"  # pyraft's snapshot is a dict literal; ours starts with a length
 Items = Iterator[tuple[Any, int, Any, int | None]]
 
 
@@ -72,7 +72,7 @@ def put_beside(path: str, folder: str, nid: str, edit: Callable[[Items], Items] 
     """
     with failing("read", path), open(path, "rb") as file:
         top = file.read(_TOP_BYTES)  # enough to tell its format
-    if top.lstrip().startswith(_TEXT_STARTS):
+    if starts_as_text(top, b"{"):  # pyraft's snapshot is a dict literal
         items, now = legacy_items(path, legacy.read(path)), time.time_ns() // 1_000_000
     elif snapshot.MAGIC.encode() not in top and not path.endswith(names.SNAPSHOT):
         raise StorageError(f"{path} is not a snapshot of this program or of pyraft")

@@ -100,7 +100,8 @@ class Readiness:
     def _takes_writes(self) -> bool:
         """Whether this node would take writes as the leader. The leader's memory does not count."""
         is_paused = self._gate.paused_until > self._gate.clock()
-        return not (self._memory.fill.is_full or self._is_disk_full or is_paused)
+        is_misfit = self._versions.machines.conflicts()  # its leader tasks would fail
+        return not (self._memory.fill.is_full or self._is_disk_full or is_paused or is_misfit)
 
     def progress(self) -> str:
         """Describe how far a replay has come."""

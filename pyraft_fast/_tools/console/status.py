@@ -57,6 +57,8 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
         raise RaftException(f"the server at {member} is not a pyraft-fast node")
     later = named.members[named.members.index(member) + 1 :]
     listed = _raft_infos(named, [*map(str, later)])
+    if info["raft_ready"] != "1":  # it may take its peers for down
+        listed = {info.get("raft_node_addr", str(member)): info} | listed | _peer_infos(named, info)
     for other in listed:  # a node that is cut off, removed or stuck cannot speak for the others
         if info["raft_ready"] != "1" and listed[other].get("raft_ready") == "1":
             member = parse_address(other)
@@ -71,7 +73,11 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     status = summarize(info, str(member), groups)
     status["migrations"] = info.get("raft_migrations", "")
     # Each node has its own memory and disk, so only it can say whether it takes writes.
-    own = [member["address"] for member in status["members"] if member["state"] != "down"]
+    own = [
+        member["address"]
+        for member in status["members"]
+        if member["state"] != "down" or listed.get(member["address"])  # it may be cut off
+    ]
     parts = [own, *([at for at in group["members"] if at not in group["down"]] for group in groups)]
     me = info.get("raft_node_addr", str(member))
     others = [*{address for part in parts for address in part} - {me, *listed}]
@@ -96,6 +102,13 @@ def _raft_infos(named: ParsedAddresses, addresses: list[str]) -> dict[str, Info]
 
     with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
         return dict(zip(addresses, pool.map(ask_one, addresses), strict=True))
+
+
+def _peer_infos(named: ParsedAddresses, info: Info) -> dict[str, Info]:
+    """Ask a node's peers, and keep the answers of those that are in its cluster."""
+    found = _raft_infos(named, [peer["addr"] for peer in _listed(info, "raft_peer")])
+    cluster = info["raft_cluster_id"]
+    return {at: theirs for at, theirs in found.items() if theirs.get("raft_cluster_id") == cluster}
 
 
 def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:

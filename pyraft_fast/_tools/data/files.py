@@ -21,7 +21,7 @@ from pyraft_fast._rdb.payload import dump_libraries
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._server.sharding.backups import refuse_part
 from pyraft_fast._storage import snapshot
-from pyraft_fast._storage.inputs import TOP_BYTES, read_top, unpacked
+from pyraft_fast._storage.inputs import TOP_BYTES, read_top, starts_as_text, unpacked
 from pyraft_fast._tools.data import aof
 from pyraft_fast._tools.data.scratch import Scratch
 from pyraft_fast._tools.data.target import ImportTarget
@@ -46,7 +46,7 @@ def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
             files = {str(path): stack.enter_context(unpacked(str(path))) for path in parts.paths}
             first, path = next(iter(files.items()))
             top = read_top(path)
-            if parts.is_aof or top.startswith(aof.STARTS):
+            if parts.is_aof or starts_as_text(top, aof.STARTS):
                 _copy_aof(files, target, show, warn)
             elif top.startswith(NAMES):
                 _copy_rdb(first, path, target, show, warn)

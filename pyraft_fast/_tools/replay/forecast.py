@@ -107,7 +107,9 @@ def _migration(lineage: Lineage) -> Iterator[str]:
     new, old = lineage.next or lineage.newest, lineage.releases.get(lineage.version)
     yield f"{lineage.name} migrates from version {lineage.version} to {new.version}"
     for name, step in new.shape.steps.items():
-        yield f"  converts {step.source}" + (f" to {name}" if name != step.source else "")
+        yield f"  converts {step.source}" + (
+            f" to {name}, and leaves it empty" * (name != step.source)
+        )
     for name in new.shape.drops:
         yield f"  deletes {name} with all its data"
     if new.runs_migrate(lineage.version):

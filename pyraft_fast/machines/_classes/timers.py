@@ -348,8 +348,9 @@ def _refuse_renamed(command: str, record: Record) -> None:
             inner.lift(decode(encode(data)), STORE)
             raise CommandError(
                 f"{command} got a {codec.cls.__name__} with {name!r}, but without {field.name!r}. "
-                f"Annotate that field with Stored(name={name!r}) if it was renamed, or else with "
-                f"Stored(name={field.name!r})"
+                "If a migration has renamed it, convert the timers too, with @converts in a new "
+                f"version. Otherwise annotate that field with Stored(name={name!r}) if it was "
+                f"renamed, or with Stored(name={field.name!r}) if it is new"
             )
 
 

@@ -167,6 +167,26 @@ def test_a_full_node_that_wins_an_election_hands_over(cluster: Cluster) -> None:
     assert cluster.client(last).call("counter.add") == 1
 
 
+class Misfit(Machine, name="counter"):
+    n: list[str]
+
+    @write
+    def add(self) -> int:
+        return 0
+
+
+def test_a_node_whose_program_does_not_fit_hands_over_when_it_wins(cluster: Cluster) -> None:
+    leader, (misfit, last) = cluster.leader(), cluster.followers()
+    cluster.client(leader).call("counter.add")
+    cluster.restart(misfit, machines=[Misfit])
+    cluster.restart(last, priority=0)
+    cluster.run(SETTLE_SECONDS)
+    cluster.kill(leader)
+    cluster.run_until(lambda: misfit.raft.is_leader)
+    cluster.run_until(lambda: last.raft.is_leader, SETTLE_SECONDS)
+    assert_stays(cluster, last)
+
+
 def test_a_full_node_that_wins_an_election_evicts_nothing(cluster: Cluster, monkeypatch) -> None:
     monkeypatch.setattr(memory_limit, "BEHIND_BYTES_MAX", 0)
     leader, (full, last) = cluster.leader(), cluster.followers()

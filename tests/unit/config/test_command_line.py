@@ -183,6 +183,25 @@ def test_status_prefers_a_listed_node_that_is_ready(monkeypatch: pytest.MonkeyPa
     assert status.fetch(named)["health"] == "healthy"
 
 
+def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> None:
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        is_ready, peer = member.port == 2, 3 - member.port
+        return (
+            f"raft_node_id:{member.port}\nraft_ready:{int(is_ready)}\nraft_term:2\n"
+            f"raft_cluster_id:7\nraft_role:{'leader' if is_ready else 'follower'}\n"
+            f"raft_voters:2\nraft_leader_id:{2 if is_ready else ''}\nraft_leader_addr:\n"
+            f"raft_unready:{'' if is_ready else 'no leader'}\n"
+            f"raft_peer0:nid={peer},addr=127.0.0.1:{peer},role=voter,up=False"
+        )
+
+    named = SimpleNamespace(members=[parse_address("127.0.0.1:1")])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    found = status.fetch(named)
+    assert found["health"] == "degraded"
+    assert found["problems"] == ["127.0.0.1:1 is not ready: no leader"]
+
+
 def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch: Any) -> None:
     def ask(named: Any, member: Any, *words: Any) -> str:
         fields = ("node_id", "voters", "leader_id", "cluster_id", "term")

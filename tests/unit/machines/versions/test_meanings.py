@@ -234,6 +234,24 @@ def test_a_waiting_timer_is_never_misread(old, value, new, message, is_migration
             cluster.upgrade(timed(new, **options))
 
 
+def test_timers_that_a_migration_has_left_behind_can_be_converted_as_advised() -> None:
+    def step(old: Timer) -> Timer:
+        return replace(old, arguments=[{"cents": 1, "weight": old.arguments[0]["kg"]}])
+
+    old, new = account(("kg", int, 0)), account(("weight", int, 0))
+    with Cluster(first := timed(old), nodes=1) as cluster:
+        cluster[first].plan(old(1, 7))
+        cluster.upgrade(second := timed(new, since=1, version=2, earlier=[first]))
+        cluster.pass_time(101)
+        assert "convert the timers too" in str(
+            cluster.command("RAFT.TIMERS", "m.timers", "FAILING")
+        )
+        third = timed(new, {"step": converts("timers")(step)}, version=3, earlier=[second])
+        cluster.upgrade(third)
+        cluster.pass_time(10)
+        assert cluster[third].get() == ["Account(cents=1, weight=7)"]
+
+
 def test_a_converter_of_timers_cannot_pass_text_for_a_number() -> None:
     def converted(times_100):
         def step(old: Timer) -> Timer:
