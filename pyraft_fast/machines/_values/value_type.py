@@ -148,7 +148,9 @@ class ValueType:
         A Python caller, who `is_typed`, gets the exact value. With `has_booleans`, that includes
         True where the type also has 1. Others see a model as pydantic writes it.
         """
-        if value is None or (type(value) is self.kind and (self.kind is str or self.kind is int)):
+        kind = type(value)
+        is_plain = (kind is str or kind is int) and (kind is self.kind or self.root.fits(value))
+        if value is None or is_plain:
             return value
         data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
         if self.traits.may_show_bools:
