@@ -149,6 +149,7 @@ class Clocks:
         return {nid: at for nid, at in others.items() if at < latest}
 
     def _warn_about_skew(self) -> None:
+        """Wait a moment first, since a shift of the cluster's time may be under way."""
         off = {"this machine": self.off_ms}
         if self._leads:
             in_force = self._host.store.shift_ms
@@ -157,9 +158,7 @@ class Clocks:
         for who, ms in off.items():
             if abs(ms) <= WRONG_MS:
                 self._warn_at.pop(who, None)
-            elif now >= self._warn_at.setdefault(
-                who, now + WAIT_SECONDS
-            ):  # a shift may be under way
+            elif now >= self._warn_at.setdefault(who, now + WAIT_SECONDS):
                 self._warn_at[who] = now + WARN_AGAIN_SECONDS
                 way = "ahead of" if ms > 0 else "behind"
                 self._host.log_warn(

@@ -48,10 +48,8 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
     found = [release.evolution(field, entry) for field in fields]
     removed = [path for one in found for path in one.removed]
     if not fields:  # a migration is not compared field by field, but it deletes these too
-        stored = (
-            path for field, kind in entry.schema.items() for path in record_fields(field, kind)
-        )
-        removed = sorted(release.dropped.keys() & {*stored} - entry.removed.keys())
+        stored = {path for pair in entry.schema.items() for path in record_fields(*pair)}
+        removed = sorted(release.dropped.keys() & (stored - entry.removed.keys()))
     removals = [
         f"deletes {name}.{path}" for path in (*entry.removed, *removed) if path in release.dropped
     ]
@@ -107,9 +105,8 @@ def _migration(lineage: Lineage) -> Iterator[str]:
     new, old = lineage.next or lineage.newest, lineage.releases.get(lineage.version)
     yield f"{lineage.name} migrates from version {lineage.version} to {new.version}"
     for name, step in new.shape.steps.items():
-        yield f"  converts {step.source}" + (
-            f" to {name}, and leaves it empty" * (name != step.source)
-        )
+        target = f" to {name}, and leaves it empty" if name != step.source else ""
+        yield f"  converts {step.source}{target}"
     for name in new.shape.drops:
         yield f"  deletes {name} with all its data"
     if new.runs_migrate(lineage.version):

@@ -131,9 +131,8 @@ class NodeHistory(History):
         last, listed = self._segments[-1], names.segments(shown, self.nid)
         if not has_lost_end(folder, last.head):
             return False
-        return (
-            names.segments(os.listdir(folder), self.nid) == listed
-        )  # or the node has just begun one
+        # A running node may have begun a new file since the folder was listed.
+        return names.segments(os.listdir(folder), self.nid) == listed
 
     def _take(self, path: str) -> None:
         meta: Meta = verify_snapshot(path, self.disk)
@@ -166,13 +165,9 @@ class NodeHistory(History):
         """
         self.ended, sequence = "", self._segments[0].head.sequence
         for segment in self._segments:
-            is_broken = bool(self.ended)
             if segment.head.sequence != sequence:
-                is_broken, self.ended = (
-                    True,
-                    f"log files before {segment.path} are missing or damaged",
-                )
-            if is_broken:
+                self.ended = f"log files before {segment.path} are missing or damaged"
+            if self.ended:
                 self.warnings += {self.ended}.difference(self.warnings)
                 yield 0, [(0, b"")]
             sequence = segment.head.sequence + 1
