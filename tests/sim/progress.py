@@ -119,6 +119,11 @@ class Progress:
         leader, *others = self._voters()  # priorities may have moved the leadership meanwhile
         troubles[name](leader, self.random.choice(others))
         began = self.answered_at = world.now
+        if name == "full memory":
+            world.run(began + PROBE_SECONDS)
+            # It was elected before it had measured its memory, so it counts as a leader that
+            # has filled up, and stays.
+            self.spared.is_full = simulation.leader() is not self.spared
         while world.now < began + TROUBLE_SECONDS:
             world.run(world.now + PROBE_SECONDS)
             waited = world.now - self.answered_at
