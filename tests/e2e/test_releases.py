@@ -148,8 +148,8 @@ def test_an_operator_sees_what_would_happen_and_can_go_back(tmp_path: Path) -> N
         code, text = command("versions", node.addr, "--program", *program(tmp_path, Third))
         assert code == 0, text
         assert "seats: version 1, 2,500 items\n  node 1 can run 1\n" in text
-        assert "1 to 2\n    converts seats to places, and leaves it empty\n" in text
-        assert "\n    removes the command seats.fill" in text
+        converts = "converts seats to places, and leaves it empty"
+        assert f"1 to 2\n    {converts}\n    removes the command seats.fill" in text
         assert "2 to 3\n    runs `migrate`, and is read-only meanwhile" in text
         code, text = command("versions", node.addr, "--program", *program(tmp_path, Renamed))
         assert code == 1

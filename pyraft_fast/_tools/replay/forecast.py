@@ -42,7 +42,7 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
 
 
 def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
-    """What a release removes or renames, and the values that the running one cannot read."""
+    """The removals and renamings of a release, and the values that the running one cannot read."""
     entry, release, name = lineage.entry, lineage.newest, lineage.name
     fields = entry.schema if entry.version == release.version else ()
     found = [release.evolution(field, entry) for field in fields]

@@ -16,7 +16,7 @@ from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, hea
 from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast._server.link.members import Members, read_members
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import OsDisk, failing, opened, read_exactly
+from pyraft_fast._storage.disk import OsDisk, failing, read_file
 from pyraft_fast._storage.manifest import has_lost_end
 from pyraft_fast._storage.segments import Segment, find_segments
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
@@ -123,8 +123,8 @@ class NodeHistory(History):
             self.members = read_members(first[HEADER_SIZE:])
 
     def _read(self, segment: Segment) -> bytes:
-        with failing("read", segment.path), opened(self.disk, segment.path) as fd:
-            return read_exactly(self.disk, fd, segment.head.size_bytes, 0)
+        with failing("read", segment.path):
+            return read_file(self.disk, segment.path, segment.head.size_bytes)
 
     def _lacks_newest(self, folder: str, shown: list[str]) -> bool:
         """Whether the log once went on after its last readable file."""

@@ -236,9 +236,8 @@ class ValueType:
         purpose = STORE_LIMITED if has_limits else STORE
         if self.is_simple:
             if type(value) is not self.kind:
-                if self.kind is bytes and isinstance(
-                    value, str
-                ):  # msgspec would take it for base64
+                # msgspec would take such a text for base64.
+                if self.kind is bytes and isinstance(value, str):
                     raise TypeError("it is a str: call .encode()")
                 value = msgspec.convert(value, self.kind)
             if not storable(value):

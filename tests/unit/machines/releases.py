@@ -12,6 +12,12 @@ def account(*fields: Any, **options: Any) -> Any:
     return make_dataclass("Account", [("cents", int), *fields], **options)
 
 
+def holding(kind, value) -> Bench:
+    bench = Bench(machine({"t": dict[str, kind]})).migrate()
+    bench(lambda m: m.t.update(a=value))
+    return bench
+
+
 def release(before: Bench, fields: dict[str, Any], body: Any = (), **options: Any) -> Bench:
     """The next version of a machine, with the data of `before` and not yet migrated."""
     old = before.lineage.newest.shape

@@ -1,16 +1,10 @@
-"""What `versions --program` says that a release would do to the data."""
+"""`versions --program` names the changes that a release would make to the data."""
 
 from enum import Enum
 
 from pyraft_fast._tools.replay.forecast import forecast
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.machines.releases import account, release
-
-
-def holding(kind, value) -> Bench:
-    bench = Bench(machine({"t": dict[str, kind]})).migrate()
-    bench(lambda m: m.t.update(a=value))
-    return bench
+from tests.unit.machines.releases import account, holding, release
 
 
 def test_a_migration_that_drops_a_field_of_a_record_says_so() -> None:

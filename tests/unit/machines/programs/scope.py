@@ -68,7 +68,7 @@ def like(table: Any, items: dict[Any, Any]) -> Any:
 
 
 def matched(table: Any) -> Any:
-    """What a mapping pattern sees."""
+    """The items that a mapping pattern captures."""
     match table:
         case {**items}:
             return items

@@ -16,7 +16,7 @@ from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.machines.releases import account, release
+from tests.unit.machines.releases import account, holding, release
 
 FIRST = Enum("FIRST", "BOOKED")
 OLD = Enum("OLD", "BOOKED CANCELLED")
@@ -26,12 +26,6 @@ NEW = Enum("NEW", "BOOKED PAID CANCELLED")
 def typed(function, **annotations):
     function.__annotations__ = annotations
     return function
-
-
-def holding(kind, value) -> Bench:
-    bench = Bench(machine({"t": dict[str, kind]})).migrate()
-    bench(lambda m: m.t.update(a=value))
-    return bench
 
 
 def converting(before: Bench, old, new, function, **options) -> Bench:
