@@ -340,6 +340,34 @@ def test_a_process_that_the_program_forked_holds_nothing_of_the_node(
             os.kill(int(pid), signal.SIGKILL)
 
 
+FORKS_IN_A_WRITE = """
+import os, sys
+from pyraft_fast import Machine, raft, write
+
+class Jobs(Machine):
+    count: int = 0
+
+    @write
+    def run(self) -> int:
+        if not (child := os.fork()):
+            sys.exit()
+        os.waitpid(child, 0)
+        self.count += 1
+        return self.count
+
+raft.make_default_node(machines=[Jobs]).run()
+"""
+
+
+def test_a_child_of_a_write_ends_with_that_write(node: Node, tmp_path: Path) -> None:
+    (tmp_path / "forks.py").write_text(FORKS_IN_A_WRITE)
+    node.program = ["-W", "ignore", str(tmp_path / "forks.py")]
+    node.start()
+    eventually(lambda: node.client().set("key", "value"), what=node.text)
+    with node.client() as client:
+        assert [client.execute_command("jobs.run") for _ in range(3)] == [1, 2, 3]
+
+
 def test_a_node_that_is_stopped_as_soon_as_it_starts_is_stopped(
     make: Maker, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -399,6 +399,7 @@ class Engine:
         self._release_resources()
         if self._service is not None:
             self._service.front.release_sockets()
+            self._service.shard.supervisor.forked()
             if not self.in_direct_read():
                 self._service.direct.thread = 0
 

@@ -11,6 +11,7 @@ A read is only marked. While one node is stuck in it, the others refuse that ver
 from __future__ import annotations
 
 import logging
+import os
 import traceback
 from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeVar
@@ -63,6 +64,7 @@ class CallSupervisor:
         self._names: dict[str, str] = {}
         self._sandbox: Sandbox | None = None  # it has seen every call so far
         self._log_at = 0.0
+        self._is_forked = False  # by the write that is running
         self._stuck_reads: dict[str, tuple[CallId, float]] = {}  # by node, with their expiry
         executor.dry_run, executor.run_read = self._dry_run, self._run_read
 
@@ -90,6 +92,10 @@ class CallSupervisor:
             (command, checksum), is_endless = verdict[0], verdict[1].is_endless
             LAYOUT.pack_into(self._mark, 0, 1, is_endless, 1, checksum, command.encode(), VERDICT)
         self._mark = bytearray(MARK_BYTES)
+
+    def forked(self) -> None:
+        """A write's child must end with that write, or it would go on as a copy of the node."""
+        self._is_forked = bool(self.watchdog.command)
 
     # Other nodes
 
@@ -225,6 +231,8 @@ class CallSupervisor:
         try:
             return run(*given)
         finally:
+            if self._is_forked:
+                os._exit(1)
             watchdog.command = ""
             SERIAL.pack_into(self._mark, SERIAL_AT, 0)
             if watchdog.is_interrupting:
