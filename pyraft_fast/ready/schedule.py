@@ -104,6 +104,13 @@ class Schedule(Machine):
         return list(self.runs.values())
 
     def _plan(self, run: Run) -> None:
+        """`done` knows a run by its time, so one that replaces a run that is due gets a later one."""
+        known = self.runs.get(run.name)
+        is_other = known is not None and (known.every, known.body) != (run.every, run.body)
+        if known and is_other and self._work.store.level >= rules.REPLACED_RUNS:
+            due = known.due.timestamp()
+            if due <= self.now.timestamp() and 0 <= due - run.due.timestamp() < 1 / 1000:
+                run.due = known.due + timedelta(microseconds=1)
         self.runs[run.name] = run
         self._sleep(run.name, run.due)
 
