@@ -401,10 +401,25 @@ def _steps(
         old = _with_names(member.function, parameters[0], hints[parameters[0]], where)
         steps[field] = FieldMigration(source, ValueType(old, where), member.function)
         used += {field, source}
+        if any(_is_copy(member, _converters(cls)) for cls in kind.machine_earlier):
+            logger.warning(
+                "%s is also in the version before, so the data are converted twice. If you have "
+                "only copied it, delete it before you deploy; otherwise rename it", where,
+            )  # fmt: skip
     for name in used:
         if used.count(name) > 1:
             raise ConfigError(f"{kind.__name__} converts or drops {name!r} more than once")
     return steps
+
+
+def _is_copy(converter: Converter, earlier: Iterator[tuple[str, Converter]]) -> bool:
+    """Whether an earlier version has the same converter, with the same name, code and types."""
+
+    def traits(one: Converter) -> tuple[Any, ...]:
+        function = one.function
+        return one.field, function.__name__, fingerprint(function), str(function.__annotations__)
+
+    return any(traits(other) == traits(converter) for _, other in earlier)
 
 
 def _with_names(function: Any, name: str, hint: Any, where: str) -> Any:

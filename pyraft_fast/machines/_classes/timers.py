@@ -12,7 +12,7 @@ from abc import abstractmethod
 from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from itertools import product
@@ -191,7 +191,12 @@ class TimerTable(StoredDict):
 
     def checked(self, timer: Timer) -> Timer:
         """A converter's result. Raises CommandError if its write would fail or misread it."""
-        words = decode(encode(timer.arguments)) if timer.command in self._writes else []
+        if timer.command not in self._writes:
+            return timer
+        words = [*timer.arguments]
+        if forms := self._writes[timer.command].forms:  # an old enum's member counts by its name
+            words = [forms[min(at, len(forms) - 1)].plain(word) for at, word in enumerate(words)]
+        timer, words = replace(timer, arguments=words), decode(encode(words))
         values = self._arguments(timer.command, words) if words else []
         for word, value in zip(words, values, strict=True):
             if type(word) is str and type(value) in (int, float):  # such as "20" * 100

@@ -262,6 +262,31 @@ def test_a_converter_of_timers_cannot_pass_text_for_a_number() -> None:
         assert cluster[second].get() == ["2000"]
 
 
+def test_a_converter_of_timers_passes_on_an_earlier_member_by_its_name() -> None:
+    def step(old: Timer) -> Timer:
+        return replace(old, arguments=[OLD(old.arguments[0])])
+
+    with Cluster(first := timed(OLD), nodes=1) as cluster:
+        cluster[first].plan(OLD.CANCELLED)
+        second = timed(NEW, {"step": converts("timers")(step)}, version=2, earlier=[first])
+        cluster.upgrade(second)
+        cluster.pass_time(101)
+        assert cluster[second].get() == [repr(NEW.CANCELLED)]
+
+
+def test_a_converter_that_was_copied_into_the_next_version_is_reported(caplog) -> None:
+    def to_cents(old: int) -> int:
+        return old * 100
+
+    def next_of(before: Bench) -> Bench:
+        return release(before, {"t": dict[str, int]}, {"step": converts("t")(to_cents)}).migrate()
+
+    second = next_of(holding(int, 5))
+    assert "converted twice" not in caplog.text
+    next_of(second)
+    assert "converted twice" in caplog.text
+
+
 def test_a_migrate_that_would_never_run_is_refused() -> None:
     async def migrate(self, version): ...
 
