@@ -104,7 +104,7 @@ class Schedule(Machine):
         return list(self.runs.values())
 
     def _plan(self, run: Run) -> None:
-        """`done` knows a run by its time, so one that replaces a run that is due gets a later one."""
+        """`done` knows a run by its time, so the replacement of a due run gets a later one."""
         known = self.runs.get(run.name)
         is_other = known is not None and (known.every, known.body) != (run.every, run.body)
         if known and is_other and self._work.store.level >= rules.REPLACED_RUNS:
