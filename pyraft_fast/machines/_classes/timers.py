@@ -28,7 +28,7 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.codecs import STORE
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.unknown_fields import Record, records_in
+from pyraft_fast.machines._values.unknown_fields import Record, UnknownFields, records_in
 from pyraft_fast.machines._values.value_type import ValueType
 
 if TYPE_CHECKING:
@@ -205,6 +205,18 @@ class TimerTable(StoredDict):
                     "of a timer are plain data, in which a Decimal is text"
                 )
         return timer
+
+    def completed(self, stored: bytes) -> bytes:
+        """A stored timer with every field of the records in its arguments. Raises CommandError."""
+        timer, unknown = decode(stored), UnknownFields()
+        command, words = timer["command"], timer["arguments"]
+        values = self._arguments(command, decode(encode(words)))
+        for form, at in _with_records(self._writes[command], words):
+            if form.traits.has_defaults:
+                unknown.note(None, form, words[at], values[at])
+                data = decode(encode(form.plain(values[at])))
+                words[at] = unknown.restore(None, form, data, values[at])
+        return stored if timer == decode(stored) else encode(timer)
 
     # For the leader
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._limits import KIB
+from pyraft_fast.machines._classes.timers import TimerTable
 from pyraft_fast.machines._values.codecs import ENCODE
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
@@ -46,6 +47,8 @@ def fills(release: Release, field: str) -> Iterator[tuple[int, str, list[Any]]]:
         stored = view.data.get(name)
         try:
             completed = stored and _completed(view.form_of(name), stored)
+            if completed and isinstance(view, TimerTable):
+                completed = view.completed(completed)
         except MemoryError:
             raise
         except Exception:  # commands that fetch this item report the error

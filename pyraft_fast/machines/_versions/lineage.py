@@ -35,7 +35,6 @@ from pyraft_fast.machines._versions.schema import (
     labels,
     labels_of,
     losses,
-    numeric_meaning,
     record_fields,
     relabelings,
     reuses,
@@ -134,8 +133,7 @@ class Release:
                 places = {one.name: f"argument {at}" for at, one in enumerate(method.parameters, 1)}
                 found[name] = {"": places}
                 for at, form in enumerate(method.forms, 1):
-                    place, meaning = f", in argument {at},", numeric_meaning(form.codec)
-                    found[name] |= ({place: meaning} if meaning else {}) | labels(form.codec, place)
+                    found[name] |= labels(form.codec, f": argument {at}", is_argument=True)
         return found
 
     @cached_property
@@ -295,7 +293,9 @@ class Lineage:
     def _complete(self, release: Release) -> set[str]:
         """The fields whose values lack none of the defaults of a class."""
         entry = self._entry
-        names = entry.complete and self._kept_fields(release).intersection(entry.complete)
+        names = self._kept_fields(release).intersection(entry.complete) if entry.complete else set()
+        if entry.calls != release.calls:  # the records in their arguments may have new fields
+            names -= release.shape.timers.keys()
         return {name for name in names if entry.schema[name] == release.schema[name]}
 
     def record(self, release: Release) -> dict[str, Any]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from copy import deepcopy
 from functools import wraps
 from typing import Any, Final
 
@@ -12,7 +13,7 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError, text_of
 from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
-from pyraft_fast.machines._classes.timers import TimerTable, commands_in
+from pyraft_fast.machines._classes.timers import Timer, TimerTable, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted, keeping_names
@@ -50,15 +51,23 @@ def _is_replaced(view: StoreView, name: str) -> bool:
     return name in view.set_names or (name in view.changes and name not in view.held)
 
 
-def _checked(release: Release, field: str, is_replayed: bool) -> FieldMigration:
+def _checked(
+    release: Release, field: str, stored: CatalogEntry, is_replayed: bool
+) -> FieldMigration:
     """The step for a field. A converter of timers must return calls that their writes accept."""
     step, table = release.shape.steps[field], release.tables.get(field)
     if not isinstance(table, TimerTable):
         form = release.part_of(field).form_of(field)
         return step if is_replayed else step._replace(function=keeping_names(step, form))
-    return step._replace(
-        function=wraps(step.function)(lambda old: table.checked(step.function(old)))
-    )
+
+    def convert(old: Timer) -> Timer:
+        before = deepcopy(old)
+        new = step.function(old)
+        for loss in release.timer_losses(old.command, stored) if new is old == before else ():
+            raise CommandError(f"{loss}; change its arguments, or return a copy if they are right")
+        return table.checked(new)
+
+    return step._replace(function=wraps(step.function)(convert))
 
 
 class Migration:
@@ -72,10 +81,12 @@ class Migration:
     ) -> None:
         self._lineage = lineage
         self._transaction = lineage.transaction
-        is_replayed = stored is not None
-        self._steps = {name: _checked(release, name, is_replayed) for name in release.shape.steps}
-        self._drops = release.shape.drops
         self._stored = lineage.described if stored is None else stored
+        self._steps = {
+            name: _checked(release, name, self._stored, stored is not None)
+            for name in release.shape.steps
+        }
+        self._drops = release.shape.drops
         self._schema = self._stored.schema
         self.release = release
         self.source = lineage.version

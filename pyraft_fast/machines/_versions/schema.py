@@ -100,8 +100,13 @@ def labels_of(shape: Shape) -> dict[str, Labels]:
     return {name: names for name, names in found.items() if names}
 
 
-def labels(codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()) -> Labels:
-    """The members of the enums in a type, and the fields that are stored under another name."""
+def labels(
+    codec: Codec, path: str = "", outer: tuple[Codec, ...] = (), is_argument: bool = False
+) -> Labels:
+    """The members of the enums in a type, and the fields that are stored under another name.
+
+    A timer's arguments have no schema, so their labels also tell how each part is read.
+    """
     own: dict[str, str] = {}
     inner: list[tuple[str, Codec]] = []
     match codec:
@@ -128,9 +133,10 @@ def labels(codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()) -> Label
             own = {slot.name: slot.stored_name for slot in slots if slot.name != slot.stored_name}
             if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
                 own[KEY_FIELDS] = f"({', '.join(slot.stored_name for slot in slots)})"
+    own |= _readings(codec) if is_argument else {}
     found = {path: own} if own else {}
     for step, child in inner:
-        for place, names in labels(child, path + step, outer).items():
+        for place, names in labels(child, path + step, outer, is_argument).items():
             found[place] = found.get(place, {}) | names
     return found
 
@@ -176,8 +182,13 @@ def reuses(where: str, lost: Labels, new: Labels) -> list[str]:
     ]
 
 
-def numeric_meaning(codec: Codec) -> dict[str, str]:
-    """A label for how an argument reads 24, which msgspec would also take for a time in 1970."""
+def _readings(codec: Codec) -> dict[str, str]:
+    """Labels for the fields of a record, or for how 24 is read: msgspec may take it for a time."""
+    if isinstance(codec, RecordCodec):
+        return {
+            f"the field {field.stored_name}": f"number {at}" if codec.is_array else "named"
+            for at, (field, _) in enumerate(codec.fields, 1)
+        }
     if isinstance(codec, Scalar) and codec.allows(kinds.IntType, kinds.FloatType):
         return {"its value": "a number"}
     is_time = isinstance(codec, Scalar) and codec.allows(kinds.DateTimeType, kinds.TimeDeltaType)

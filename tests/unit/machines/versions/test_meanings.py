@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, time, timezone
 from decimal import Decimal
 from enum import Enum, Flag, IntEnum
-from typing import Any
+from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -21,6 +21,8 @@ from tests.unit.machines.releases import account, holding, release
 FIRST = Enum("FIRST", "BOOKED")
 OLD = Enum("OLD", "BOOKED CANCELLED")
 NEW = Enum("NEW", "BOOKED PAID CANCELLED")
+LOAN = NamedTuple("LOAN", [("copy", int), ("member", int)])  # noqa: UP014
+SWAPPED = NamedTuple("SWAPPED", [("member", int), ("copy", int)])  # noqa: UP014
 
 
 def typed(function, **annotations):
@@ -218,7 +220,12 @@ def timed(kind, body=(), since=0, **options):
 @pytest.mark.parametrize("is_migration", [False, True])
 @pytest.mark.parametrize(
     ("old", "value", "new", "message"),
-    [(OLD, OLD.CANCELLED, NEW, "CANCELLED stored as 2"), (int, 24, datetime, "stored as a number")],
+    [
+        (OLD, OLD.CANCELLED, NEW, "CANCELLED stored as 2"),
+        (int, 24, datetime, "stored as a number"),
+        (list[int], [24], list[datetime], r"argument 1\[\] has its value stored as a number"),
+        (LOAN, LOAN(7, 42), SWAPPED, "the field copy stored as number 1, but declared as number 2"),
+    ],
 )
 def test_a_waiting_timer_is_never_misread(old, value, new, message, is_migration) -> None:
     with Cluster(first := timed(old), nodes=1) as cluster:
@@ -272,6 +279,29 @@ def test_a_converter_of_timers_passes_on_an_earlier_member_by_its_name() -> None
         cluster.upgrade(second)
         cluster.pass_time(101)
         assert cluster[second].get() == [repr(NEW.CANCELLED)]
+
+
+def test_a_converter_cannot_overlook_a_timer_that_would_be_misread() -> None:
+    def converted(step):
+        step = converts("timers")(typed(step, old=Timer))
+        return timed(NEW, {"step": step}, version=2, earlier=[first])
+
+    with Cluster(first := timed(OLD), nodes=1) as cluster:
+        cluster[first].plan(OLD.BOOKED)
+        with pytest.raises(CommandError, match="return a copy if they are right"):
+            cluster.upgrade(converted(lambda old: old))
+        cluster.upgrade(second := converted(lambda old: replace(old)))
+        cluster.pass_time(101)
+        assert cluster[second].get() == [repr(NEW.BOOKED)]
+
+
+def test_a_record_in_a_timer_keeps_the_first_default_of_a_new_field() -> None:
+    with Cluster(first := timed(old := account(("note", str))), nodes=1) as cluster:
+        cluster[first].plan(old(1, "kept"))
+        cluster.upgrade(timed(account(("fee", int, 1))))
+        cluster.upgrade(third := timed(account(("note", str), ("fee", int, 5))))
+        cluster.pass_time(101)
+        assert cluster[third].get() == ["Account(cents=1, note='kept', fee=1)"]
 
 
 def test_a_converter_that_was_copied_into_the_next_version_is_reported(caplog) -> None:
