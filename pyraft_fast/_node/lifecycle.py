@@ -301,6 +301,7 @@ class Lifecycle(DataView):
             self.shutdown_event.set()
         # The serving thread gets here after a failure, or for the SHUTDOWN command.
         self._this_run.is_for_all = self.engine.in_loop()
+        self.engine.shutdown_asked()
         self._this_run.ending = start_thread(self._shut_down, f"pyraft-shutdown-{self.nid}", None)
 
     def _shut_down(self) -> None:

@@ -16,6 +16,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Leases
 
@@ -120,7 +121,13 @@ class Queue(Machine):
 
     def _is_at(self, id: int, attempt: int) -> bool:
         job = self.jobs.get(id) or self.failed.get(id)
-        return job is not None and job.attempt == attempt
+        if job is None or job.attempt != attempt:
+            return False
+        # `done` is about to remove a job that nobody has taken, and `take` expects no gap.
+        if id > self.begun and self._work.store.level >= rules.UNTAKEN_JOBS:
+            self.again.update(dict.fromkeys(range(self.begun + 1, id), True))
+            self.begun = id
+        return True
 
     def _return(self, id: int) -> None:
         del self.taken[id]

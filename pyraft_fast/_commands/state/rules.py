@@ -26,5 +26,6 @@ REMOVED_FIELDS: Final = 6  # the catalog remembers the removed fields whose data
 TIMER_CALLS: Final = 6  # it also remembers the parameters of the writes that timers may call
 CLOCK_SET_BACK: Final = 6  # Schedule goes on after the clock is corrected
 REPLACED_RUNS: Final = 6  # `Schedule.done` of a replaced run leaves its replacement alone
+UNTAKEN_JOBS: Final = 6  # `Queue.done` can remove a job that nobody has taken
 TRUE_IN_UNIONS: Final = 6  # a machine's answer of type `int | bool` or Any tells True from 1
 CUT_CYCLES: Final = 6  # a list that a handler has put into itself is taken out again

@@ -349,6 +349,11 @@ class Engine:
             self._ended.set()
             self._refuse_calls()  # from now on `submit` sees `_ended` and refuses calls itself
 
+    def shutdown_asked(self) -> None:
+        """Tell the other nodes if it is a machine's write that stops this one."""
+        if self._service is not None and self.in_loop():
+            self._service.shard.supervisor.shutdown_asked()
+
     def stop_with_all(self) -> None:
         """Make `stop` wait for the other nodes' last writes, because they are stopping, too."""
         if self._service is not None:

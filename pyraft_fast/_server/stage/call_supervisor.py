@@ -5,7 +5,8 @@ interrupts it. If it costs its node, the others hear of it from that node's cons
 run it in a forked child from then on (`suspects`). If that child dies or hangs too, the call fails
 with an error that no client retries.
 
-A read is only marked. While one node is stuck in it, the others refuse that very call.
+A read is only marked. While one node is stuck in it, the others refuse that very call. If the node
+has died in it, they try that call in a child first.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import logging
 import os
 import traceback
 from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
 from typing import Any, Final, TypeVar
 from zlib import crc32
 
@@ -29,6 +31,7 @@ from pyraft_fast._native._system import report_crashes
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.stage.suspects import (
+    ENDLESS_LIMIT_SECONDS,
     GUILTY_COMMAND_SECONDS,
     REPORT_SECONDS_MAX,
     CallId,
@@ -66,6 +69,7 @@ class CallSupervisor:
         self._log_at = 0.0
         self._is_forked = False  # by the write that is running
         self._stuck_reads: dict[str, tuple[CallId, float]] = {}  # by node, with their expiry
+        self._crashed_reads: dict[str, CallId] = {}  # by node
         executor.dry_run, executor.run_read = self._dry_run, self._run_read
 
     def open(self) -> None:
@@ -97,6 +101,12 @@ class CallSupervisor:
         """A write's child must end with that write, or it would go on as a copy of the node."""
         self._is_forked = bool(self.watchdog.command)
 
+    def shutdown_asked(self) -> None:
+        """A write that stops its node counts as a crash, or a timer would stop each next leader."""
+        if self.watchdog.command:
+            self.suspects.convict(call_mark.read_mark(self._mark)[1][:2], is_endless=False)
+            self.second_passed()
+
     # Other nodes
 
     def receive(self, nid: str, note: bytes) -> bool:
@@ -115,7 +125,9 @@ class CallSupervisor:
         self._stuck_reads.pop(nid, None)
         if is_read and call.ran_ms >= STUCK_READ_MS:
             self._stuck_reads[nid] = call[:2], self._system.monotonic() + REPORT_SECONDS_MAX
-        if call.has_crashed and not is_read and self._is_log_due():
+        if is_read and call.has_crashed:
+            self._crashed_reads[nid] = call[:2]
+        if call.has_crashed and self._is_log_due():
             self._host.log_warn(
                 f"node {nid} ended while it ran {call.command}; that call will be tried in a "
                 "separate process"
@@ -199,6 +211,8 @@ class CallSupervisor:
                     f"'{run.name}' was not executed: node {nid} has been running the same call for "
                     "seconds. If it never ends, restart that node with kill -9"
                 )
+        if self._crashed_reads and (run.name, checksum) in self._crashed_reads.values():
+            self._try_read(run, words, (run.name, checksum))
         self._serial += 1
         LAYOUT.pack_into(self._mark, 0, 0, 0, 0, checksum, run.name.encode(), self._serial)
         try:
@@ -282,6 +296,24 @@ class CallSupervisor:
         if result[1] or isinstance(result[3], Exception) or not executor.is_timer(calls[place]):
             self.suspects.acquit(call_id)
         return result
+
+    def _try_read(self, run: Any, words: list[Any], call_id: CallId) -> None:
+        """Raise CommandError if a read crashes a child too. Otherwise its node was just killed."""
+
+        def read(words: list[Any]) -> bytes:
+            with suppress(Exception):
+                run.read(words)
+            return b""
+
+        with suppress(OSError):  # no child, or a timeout: neither proves anything
+            start = self._system.start_sandbox
+            with closing(start(read, [words], ENDLESS_LIMIT_SECONDS)) as child:
+                try:
+                    child.run(0, ENDLESS_LIMIT_SECONDS)
+                except ChildProcessError as error:
+                    raise CommandError(f"{run.name} crashed its process ({error})") from None
+        for nid in [nid for nid, one in self._crashed_reads.items() if one == call_id]:
+            del self._crashed_reads[nid]
 
     def _close_sandbox(self) -> None:
         if self._sandbox is not None:

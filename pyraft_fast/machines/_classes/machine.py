@@ -229,6 +229,8 @@ class Machine:
     def __delattr__(self, name: str) -> None:
         if isinstance(self.__dict__.get(name), Table):
             raise AttributeError(f"{name} is a field and cannot be deleted: use {name}.clear()")
+        if type(getattr(type(self), name, None)) is Field:
+            raise AttributeError(f"{name} is a field and cannot be deleted: assign another value")
         super().__delattr__(name)
 
     @property

@@ -29,7 +29,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.codecs import STORE
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.unknown_fields import Record, UnknownFields, records_in
-from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType
 
 if TYPE_CHECKING:
     import typing_extensions
@@ -229,8 +229,10 @@ class TimerTable(StoredDict):
             return False
         if error:
             pause = timedelta(seconds=min(2 ** min(timer.failures, 20), RETRY_SECONDS_MAX))
-            timer.due, timer.failures, timer.error = self._now + pause, timer.failures + 1, error
-            timer.clock = self._clock
+            timer.due, timer.failures = self._now + pause, timer.failures + 1
+            timer.error, timer.clock = error, self._clock
+            if len(encode(timer)) > ITEM_BYTES_MAX:  # the failure must still count
+                timer.error = ""
             return True
         del self[key]  # first, since the command may set it again
         try:

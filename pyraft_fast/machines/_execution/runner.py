@@ -20,6 +20,7 @@ from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
+from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_rebound
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -71,6 +72,7 @@ class CommandRun:
     ) -> None:  # fmt: skip
         self.transaction = transaction
         self.machine = machine
+        self.bindings = bindings_of(machine)
         self.name = name
         self.function = function
         self.kinds = list(kinds)
@@ -147,7 +149,10 @@ class CommandRun:
             value = self.call(words)
             if not (type(value) is str or value is None):
                 value = self.answer(value)
-            if transaction.settle():
+            has_changes = transaction.settle()
+            if transaction.captured is not None:
+                self._check_bindings()
+            if has_changes:
                 transaction.commit()
             return value
         except NothingYet as nothing:
@@ -155,6 +160,12 @@ class CommandRun:
         finally:
             transaction.is_open = False  # even if `end` cannot be called, the next command runs
             transaction.end()
+
+    def _check_bindings(self) -> None:
+        """Raise CommandError after `cls.orders = []` or `vars(self).update(saved)`."""
+        for _, space, name, value in self.bindings:
+            if (space[name] if name in space else MISSING) is not value:  # noqa: SIM401  # faster
+                refuse_rebound(self.bindings, self.name)
 
     def dry_run(self, words: Any) -> Any:
         """The answer of a write that stores nothing, or NotImplemented.
@@ -170,7 +181,9 @@ class CommandRun:
                 value = self.answer(self.call(words))
             finally:
                 transaction.notes.unseal()
-            return NotImplemented if transaction.settle() else value
+            has_changes = transaction.settle()
+            self._check_bindings()
+            return NotImplemented if has_changes else value
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:

@@ -11,10 +11,11 @@ import functools
 import inspect
 import logging
 from collections.abc import Iterator
-from types import CodeType
-from typing import Any, Final
+from types import CodeType, FunctionType
+from typing import Any, Final, NoReturn
 
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines._state.tables import Field, StoredDict
 from pyraft_fast.machines._state.transaction import GONE
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -127,5 +128,36 @@ def reset_caches(machine: Any) -> None:
             function = getattr(value, "fget", None) or getattr(value, "method", None) or value
             if isinstance(value, functools.cached_property):
                 resets[id(machine), name] = functools.partial(own.pop, name, None)
-            elif isinstance(function, functools._lru_cache_wrapper):
-                resets[function] = function.cache_clear
+            while isinstance(function, FunctionType | functools._lru_cache_wrapper):
+                if isinstance(function, functools._lru_cache_wrapper):
+                    resets[function] = function.cache_clear
+                function = getattr(function, "__wrapped__", None)
+
+
+def bindings_of(machine: Any) -> list[tuple[Any, Any, str, Any]]:
+    """Each field's owner, namespace, name and object there, for the instance and for its class."""
+    kind = type(machine)
+    names = [name for name, value in vars(kind).items() if type(value) is Field]
+    names += [name for name, value in vars(machine).items() if isinstance(value, StoredDict)]
+    return [
+        (owner, vars(owner), name, vars(owner).get(name, MISSING))
+        for owner in (machine, kind)
+        for name in names
+    ]
+
+
+def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> NoReturn:
+    """Put the fields back, or later writes would change objects that are not stored."""
+    for owner, space, name, value in bindings:
+        if space.get(name, MISSING) is not value:
+            rebound = name
+            if not isinstance(owner, type):
+                _restore(space, name, value)
+            elif value is MISSING:
+                delattr(owner, name)
+            else:
+                setattr(owner, name, value)
+    raise CommandError(
+        f"{command} was undone, because {rebound} was set through the class or `__dict__`, which "
+        f"is not replicated: write self.{rebound} = ..."
+    )

@@ -6,6 +6,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
+from datetime import timedelta
 from decimal import Decimal
 from enum import Enum
 from itertools import chain, filterfalse
@@ -422,6 +423,8 @@ class StoredDict(StoreView):
     def expire(self, key: Any, seconds: float | None) -> None:
         """Expire an item after `seconds`; None removes its expiry. Raises KeyError."""
         name = self._existing(key)
+        if isinstance(seconds, timedelta):
+            raise TypeError("expire takes a number of seconds: call .total_seconds()")
         if not self.transaction.may_change():
             raise self.transaction.refuse(f"the end of {self.title}[{name!r}]")
         if self.transaction.savepoint is not None:

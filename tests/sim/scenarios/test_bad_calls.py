@@ -63,6 +63,10 @@ class Photos(Machine):
         return 1
 
     @read
+    def measure_on(self, fatal_nid: str) -> int:
+        return self.measure("crash" if process().machine.nid == fatal_nid else "")
+
+    @read
     def failures(self) -> int:
         return sum(one.failures for one in self.timers.values())
 
@@ -101,6 +105,24 @@ def test_an_endless_read_costs_one_node_wherever_it_is_sent_again(cluster):
     cluster.run(2)
     cluster.client(others[0]).send("photos.measure", "hang")
     cluster.run_until(lambda: others[0].is_paused)  # the refusal has ended with its cause
+
+
+def test_a_read_that_crashes_costs_one_node_wherever_it_is_sent_again(cluster):
+    first, *others = cluster.nodes
+    cluster.client(first).send("photos.measure", "crash")
+    cluster.run(3)
+    for node in others * 2:
+        assert "measure crashed" in cluster.client(node).send("photos.measure", "crash").error
+        assert cluster.client(node).call("photos.measure", "") == 1
+    assert lost(cluster) == [first]
+
+
+def test_a_read_whose_node_was_only_killed_is_served_elsewhere(cluster):
+    first, *others = cluster.nodes
+    cluster.client(first).send("photos.measure_on", first.nid)
+    cluster.run(3)
+    assert [cluster.client(node).call("photos.measure_on", first.nid) for node in others] == [1, 1]
+    assert lost(cluster) == [first]
 
 
 def test_a_call_that_has_only_begun_to_hang_when_leadership_moves_costs_one_node(cluster):

@@ -70,6 +70,15 @@ def test_a_job_that_is_done_late_is_not_done_again(run: Staged) -> None:
     assert taken(run) == (2, 1)
 
 
+def test_a_job_that_nobody_has_taken_can_be_removed(run: Staged) -> None:
+    for body in "abcde":
+        run("mail.put", body)
+    assert [run("mail.done", id, 0) for id in (3, 1, 3)] == [1, 1, 0]
+    assert run("mail.waiting") == 3
+    assert [taken(run) for _ in range(3)] == [(2, 1), (4, 1), (5, 1)]
+    assert run("mail.take") is None
+
+
 def test_a_job_has_as_many_attempts_as_it_was_given(run: Staged) -> None:
     run("mail.put", "a", "2")
     assert taken(run) == (1, 1)

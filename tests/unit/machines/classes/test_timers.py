@@ -161,6 +161,28 @@ def test_a_failing_timer_is_undone_kept_and_retried(
     assert (desk.names(), desk.waiting()) == (["fine", name], {})
 
 
+def test_a_failure_counts_even_if_its_text_does_not_fit_into_the_timer() -> None:
+    class Mail(Machine):
+        timers: Timers
+
+        @write
+        def plan(self) -> None:
+            self.timers.after(1, key="k").send("x" * (2**20 - 150))
+
+        @write
+        def send(self, body: str) -> None:
+            raise ValueError("e" * 300)
+
+        @read
+        def failures(self) -> int:
+            return self.timers["k"].failures
+
+    with Cluster(Mail, nodes=1) as cluster:
+        cluster[Mail].plan()
+        cluster.pass_time(1 + 1 + 2 + 1)
+        assert cluster[Mail].failures() == 3
+
+
 def test_a_follower_runs_a_timer_that_the_leader_neglects(cluster: Cluster) -> None:
     cluster.leader.timers.lead(False)
     cluster[Desk].plan("a", 1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import sys
 import threading
 from collections import Counter, defaultdict, deque
@@ -10,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import Machine, write
+from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
@@ -157,3 +158,57 @@ def test_a_command_whose_end_fails_leaves_nothing_to_the_next(
         patch.setattr(type(run.lineage.transaction), "end", out_of_memory)
         command.write(run.node, words) if call == "write" else command.dry_run(words)
     assert run.command("tickets.next", "b") == ([2, "a"] if call == "write" else [1, None])
+
+
+def test_a_cache_below_another_decorator_starts_afresh_too() -> None:
+    def logged(method):
+        return functools.wraps(method)(lambda *args: method(*args))
+
+    class Bank(Machine):
+        deposits: dict[str, list[int]]
+
+        @logged
+        @functools.cache  # noqa: B019
+        def account(self, name):
+            return self.deposits.setdefault(name, [])
+
+        @write
+        def deposit(self, cents: int) -> None:
+            self.account("ann").append(cents)
+
+        @read
+        def all(self) -> list[int]:
+            return self.deposits["ann"]
+
+    with Cluster(Bank, nodes=1) as cluster:
+        for cents in (1, 2):
+            cluster[Bank].deposit(cents)
+        assert cluster[Bank].all() == [1, 2]
+
+
+@pytest.mark.parametrize("name", ["items", "history"])
+@pytest.mark.parametrize("through", ["class", "dict"])
+def test_a_field_cannot_be_set_behind_the_machines_back(name: str, through: str) -> None:
+    class Shop(Machine):
+        items: dict[str, int]
+        history: list[str]
+
+        @write
+        def reset(self) -> None:
+            value = {"items": {}, "history": []}[name]
+            if through == "class":
+                setattr(type(self), name, value)
+            else:
+                vars(self)[name] = value
+
+        @write
+        def add(self, item: str) -> list[str]:
+            self.items[item] = 1
+            self.history.append(item)
+            return [*self.items, *self.history]
+
+    with Cluster(Shop, nodes=1) as cluster:
+        cluster[Shop].add("a")
+        with pytest.raises(CommandError, match=f"write self.{name} = "):
+            cluster[Shop].reset()
+        assert cluster[Shop].add("b") == ["a", "b", "a", "b"]
