@@ -78,7 +78,7 @@ class Memory:
         self._leader = leader
         if leads != self._leads:
             self._leads = leads
-            self._evict_from = self._loop.time() + HANDOVER_SECONDS_MAX * self.fill.is_full
+            self._evict_from = self._loop.time() + HANDOVER_SECONDS_MAX * self.fill.is_over
             self.check()
 
     def second_passed(self) -> None:
@@ -129,9 +129,9 @@ class Memory:
         limit = self._settings.memory_bytes_max
         spare = BEHIND_MAX * limit + BEHIND_BYTES_MAX if evicts else 0
         is_full = limit > 0 and self.used_bytes > limit + spare
-        was_full = self.fill.is_full
+        before = self.fill
         self.fill = MemoryStatus(is_full, round(1000 * share) if evicts else 0)
-        if is_full != was_full:
+        if is_full != before.is_full or self.fill.is_over != before.is_over:
             self._versions.announce()
             self._owner.full_changed()
         others = {} if self._leads else self._versions.peers.fills()
@@ -195,9 +195,9 @@ class Memory:
     def _will_hand_over(self) -> bool:
         """A node that was full when it won must not shrink everyone's data to its own limit."""
         peers = self._versions.peers
-        if not (self.fill.is_full and peers.members and self._loop.time() < self._evict_from):
+        if not (self.fill.is_over and peers.members and self._loop.time() < self._evict_from):
             return False
-        fills = [fill.is_full for fill, _ in peers.fills().values()]
+        fills = [fill.is_over for fill, _ in peers.fills().values()]
         return not (fills and all(fills))
 
     def _removed(self) -> None:

@@ -101,7 +101,7 @@ class Readiness:
         """Whether this node would take writes as the leader. The leader's memory does not count."""
         is_paused = self._gate.paused_until > self._gate.clock()
         is_misfit = self._versions.machines.conflicts()  # its leader tasks would fail
-        return not (self._memory.fill.is_full or self._is_disk_full or is_paused or is_misfit)
+        return not (self._memory.fill.is_over or self._is_disk_full or is_paused or is_misfit)
 
     def progress(self) -> str:
         """Describe how far a replay has come."""

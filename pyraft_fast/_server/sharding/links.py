@@ -34,6 +34,7 @@ LONG_CALL_SECONDS: Final = 30.0  # for more than a MiB
 CONNECT_SECONDS: Final = 1.0
 WATCH_SECONDS: Final = 0.1
 ANNOUNCE_SECONDS: Final = 0.05  # part of a move's pause, so a hung node must not hold it up
+SIBLINGS_SECONDS: Final = 30.0  # for the other groups on a recovered machine to start
 IDLE_LINES_MAX: Final = 4  # per address
 NOT_LISTED: Final = "the calling group is not in this node's directory"
 NOT_REPEATED: Final = frozenset({"change", "write"})  # all other verbs are idempotent
@@ -56,6 +57,7 @@ class Links:
         self._trust = trust
         self._idle: dict[tuple[str, float], list[AsyncLine]] = {}
         self._failed: dict[int, dict[str, float]] = {}  # by group: when each address last failed
+        self._began, self._is_recovered = replica.loop.time(), False
 
     async def call(
         self, group: int, verb: str, *arguments: object, kind: Any = Any,
@@ -111,10 +113,24 @@ class Links:
             known = [member.address for member in router.topology.reports[group].members + listed]
         if group == FIRST and self._replica.settings.group_seeds:
             known += self._replica.settings.group_seeds.split(",")
+        if sibling := self._recovered_sibling(group):
+            known = [sibling, *known] if now > self._began + SIBLINGS_SECONDS else [sibling]
         before = self._failed.get(group, {})
         failed = {address: at for address, at in before.items() if now - at < CALL_SECONDS}
         self._failed[group] = failed
         return sorted(dict.fromkeys(known), key=lambda address: failed.get(address, 0.0))
+
+    def _recovered_sibling(self, group: int) -> str | None:
+        """After `recover`: this machine's node of a group.
+
+        The directory still lists the old members. If a majority of them runs, it answers to the
+        same token, and clients would be sent to both clusters.
+        """
+        state, siblings = self._replica.router.state, self._replica.router.siblings
+        listed = state and state.directory.groups.get(state.number)
+        if listed and len(listed.members) > len(self._replica.members()) == 1:
+            self._is_recovered = True
+        return siblings.addresses.get(group) if siblings and self._is_recovered else None
 
     def _leader_of(self, group: int | None) -> str | None:
         report = None if group is None else self._replica.router.topology.reports.get(group)

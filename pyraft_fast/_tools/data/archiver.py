@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import math
 import os
 import time
 from collections.abc import Callable, Iterator
@@ -79,13 +80,14 @@ class Archiver:
         self._say = say
         archive = Archive(folder)
         self._cluster = archive.cluster
-        self.last = self._term = 0  # of the newest entry; a term of 0 is unknown
+        self.last = self._term = self._time_ms = 0  # of the newest entry; a term of 0 is unknown
+        self._matched_at = -math.inf  # when the cluster last had that entry
         if archive.entries:
             with contextlib.suppress(StorageError):  # what is damaged is fetched again
                 newest = max(archive.entries, key=lambda file: file.last)
                 self.last = newest.first - 1
                 for head in map(header, newest.read()):
-                    self.last, self._term = head.index, head.term
+                    self.last, self._term, self._time_ms = head.index, head.term, head.time_ms
         self._snapshot_index = archive.backups[-1].last if archive.backups else 0
         self._needed_index = 0  # a snapshot must reach this entry; 0 before the first answer
         self._barrier_index = 1  # until one reaches this entry, the newest moment is lost
@@ -182,10 +184,11 @@ class Archiver:
         self._poll_at = time.monotonic() + POLL_SECONDS
         # This also leaves a node that is cut off from the others.
         self._clock_ms = self._client.command("RAFT.CLOCK")
-        data, last, term = bytearray(), self.last, self._term
+        data, last, term, time_ms = bytearray(), self.last, self._term, self._time_ms
         while len(data) < FILE_BYTES:
             cluster, commit, term_there, pieces = self._client.command("RAFT.ENTRIES", last + 1)
-            if cluster != (self._cluster or cluster) or 0 < term != term_there > 0:
+            is_other = cluster != (self._cluster or cluster) or 0 < term != term_there > 0
+            if is_other or (commit >= last == self.last and self._was_rewritten()):
                 raise StorageError(
                     f"the cluster's log does not continue the one in {self._folder}, as after a "
                     "restore or a recovery. Keep that archive, and name a new folder"
@@ -196,7 +199,7 @@ class Archiver:
             more = b"".join(map(raw, pieces))
             for record in records(more, 0, 1):
                 head = header(record)
-                last, term = head.index, head.term
+                last, term, time_ms = head.index, head.term, head.time_ms
                 # A restore cannot cross a repair, and runs only one version of a program.
                 if system_commands(record, REPAIR) or system_commands(record, AGREE):
                     self._require_snapshot(last)
@@ -207,7 +210,7 @@ class Archiver:
             self._poll_at = 0.0
         if data:
             self._add(bytes(data), last)
-            self.last, self._term = last, term
+            self.last, self._term, self._time_ms = last, term, time_ms
         elif commit > last:
             self._skip_to(self._snapshot_index if self._snapshot_index > last else commit)
         elif commit < last:
@@ -218,6 +221,15 @@ class Archiver:
         if self._awaited:
             self._say(f"the wait for {self._awaited} is over")
             self._awaited = ""
+
+    def _was_rewritten(self) -> bool:
+        """After a break, compare times too: nodes that were put back from copies reuse a term."""
+        if self._term and time.monotonic() - self._matched_at > 2 * POLL_SECONDS:
+            pieces = self._client.command("RAFT.ENTRIES", self.last)[3]
+            if pieces and header(b"".join(map(raw, pieces))).time_ms != self._time_ms:
+                return True
+        self._matched_at = time.monotonic()
+        return False
 
     def _skip_to(self, index: int) -> None:
         if self.last:

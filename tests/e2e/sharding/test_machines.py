@@ -116,6 +116,20 @@ def test_a_survivor_recovers_all_its_groups(machines):
         assert [client.command("GET", key) for key in KEYS] == KEYS
 
 
+@pytest.mark.long
+def test_a_recovered_machine_sends_no_client_to_the_old_majority(machines):
+    survivor, *others = machines
+    for machine in machines:
+        machine.stop()
+    assert tool("recover", "--dir", survivor.folder, "--all-groups", "--yes").returncode == 0
+    wait_ready(*[machine.start("--groups", "2") for machine in others])
+    wait_ready(survivor.start("--groups", "2"))
+    with Client(survivor.addr) as client:
+        for key in KEYS:
+            client.command("SET", key, key)
+    assert sum(info(survivor, group)["db0"]["keys"] for group in (0, 1)) == len(KEYS)
+
+
 @pytest.mark.parametrize("machines", [1], indirect=True)
 def test_a_cluster_goes_back_to_one_group(machines):
     (machine,) = machines

@@ -187,6 +187,15 @@ def test_a_node_whose_program_does_not_fit_hands_over_when_it_wins(cluster: Clus
     assert_stays(cluster, last)
 
 
+def test_a_node_far_above_a_small_limit_is_not_given_the_lead(cluster: Cluster) -> None:
+    leader, node = cluster.leader(), cluster.follower()
+    configure(cluster, node, "maxmemory-policy", "allkeys-random")
+    configure(cluster, node, "maxmemory", 1)
+    cluster.run_until(lambda: node.service.shard.memory.fill.permille)
+    configure(cluster, node, "raft-priority", 10)
+    assert_stays(cluster, leader)
+
+
 def test_a_full_node_that_wins_an_election_evicts_nothing(cluster: Cluster, monkeypatch) -> None:
     monkeypatch.setattr(memory_limit, "BEHIND_BYTES_MAX", 0)
     leader, (full, last) = cluster.leader(), cluster.followers()

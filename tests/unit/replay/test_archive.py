@@ -491,6 +491,16 @@ def test_an_archiver_refuses_a_log_that_was_rewritten(cluster: Any, tmp_path: Pa
     assert all(path.exists() for path in files)
 
 
+def test_an_archiver_refuses_other_entries_of_the_same_term(cluster: Any, tmp_path: Path) -> None:
+    add_backup(tmp_path, 10)
+    add_entries(tmp_path, 11, 11, seal(KIND_COMMANDS, 11, 1, EPOCH_MS, 0, 0, 0, 0, b""))
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    follower.step()  # all nodes were put back from copies, so their log is shorter at first
+    cluster.grow(5)
+    with pytest.raises(StorageError, match="does not continue"):
+        follower.step()
+
+
 def test_a_node_exports_committed_entries_and_keeps_them_for_a_while(cluster: Any) -> None:
     cluster.log.commit = 6
     assert cluster.export.read(7, 7) == [CLUSTER, 6, 1, []]
