@@ -5,6 +5,9 @@
 3. It converts the items ahead, a few per log entry, while the old version serves.
 4. One entry switches the version. Further entries move the converted items into place.
 
+The machines of one release may call each other, so they switch together: each waits for the others
+after steps 1 and 3. The exception is one whose `migrate` needs another's new version.
+
 A `migrate` that walks a large table cannot be cut into steps. The machine is then frozen, a forked
 copy runs `migrate`, and the result goes through the log in chunks.
 
@@ -19,8 +22,9 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import ExitStack, closing
+from functools import partial
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
@@ -33,8 +37,8 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.conversion import Converter
-from pyraft_fast.machines._versions.forked import ForkedJob
-from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.forked import ENDED_EARLY, ForkedJob
+from pyraft_fast.machines._versions.lineage import NEEDS_OTHER, Lineage, Release
 from pyraft_fast.machines._versions.migration import CHUNK_BYTES, ITEMS_MAX, Migration, size_of
 from pyraft_fast.machines._versions.steps import step_words
 
@@ -45,17 +49,21 @@ LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
 SWITCH_ITEMS: Final = 100  # that are left for the switch to convert
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
+REHEARSED, PREPARED = 1, 2  # how far a migration has come
+FAILED: Final = "its migration failed: "
 
 
 class MigrationDriver:
-    """Drives one machine. `needs` has the newest version of each machine of the program."""
+    """Drives one machine. `drivers` gives those of all machines of the program."""
 
     def __init__(
-        self, lineage: Lineage, cluster: MigrationHost, executor: Executor, needs: dict[str, int]
-    ) -> None:
+        self, lineage: Lineage, cluster: MigrationHost, executor: Executor,
+        drivers: Callable[[], Iterable[MigrationDriver]],
+    ) -> None:  # fmt: skip
         self._lineage, self._executor = lineage, executor
         self._cluster = cluster
-        self._needs = needs
+        self._drivers = drivers
+        self._step = 0  # REHEARSED or PREPARED, during a migration
         self._job: Job | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
@@ -103,11 +111,13 @@ class MigrationDriver:
                 yield from job
             except (CommandError, StorageError, OSError) as error:
                 self._retry_at = loop.time() + RETRY_SECONDS + 10 * (loop.time() - began)
-                problem = f"its migration failed: {error}".encode(errors="replace").decode()[:1000]
+                problem = f"{FAILED}{error}".encode(errors="replace").decode()[:1000]
                 if problem != lineage.entry.problem or lineage.entry.is_frozen:
                     self._cluster.host.log_error(f"{lineage.name}: {problem}")
                     yield from self._note(problem=problem, is_frozen=False)
                 return
+            finally:
+                self._step = 0
 
     def _due(self) -> Job | None:
         lineage = self._lineage
@@ -135,8 +145,33 @@ class MigrationDriver:
         elif fields := lineage.incomplete(release):
             return self._complete(release, fields[0])
         if following is not None and self.is_shared(following):
+            if (obstacle := self._obstacle()) and not entry.problem.startswith(FAILED):
+                return None if entry.problem == obstacle else self._note(problem=obstacle)
             return self._migrate(Migration(lineage, following))
         return self._note(problem="") if entry.problem else None
+
+    def _others(self) -> Iterator[MigrationDriver]:
+        """The drivers of the machines that are to switch together with this one."""
+        for other in self._drivers():
+            following, problem = other._lineage.next, other._lineage.entry.problem
+            is_due = following is not None and other is not self and other.is_shared(following)
+            if is_due and NEEDS_OTHER not in problem:
+                yield other
+
+    def _obstacle(self) -> str:
+        for other in self._others():
+            if not other._step and other._lineage.entry.problem.startswith(FAILED):
+                return f"it waits for the migration of {other._lineage.name}, which has failed"
+        return ""
+
+    def _await_others(self, step: int, meanwhile: Callable[[], Iterable[float]] = tuple) -> Job:
+        self._step = step
+        while any(other._step < step for other in self._others()):
+            if obstacle := self._obstacle():
+                yield from self._note(problem=obstacle, is_frozen=False)
+                raise TryAgain
+            yield from meanwhile()
+            yield POLL_SECONDS
 
     def _has_older_class(self) -> bool:
         """Whether the nodes have different classes for the version in charge."""
@@ -210,24 +245,29 @@ class MigrationDriver:
     def _migrate(self, migration: Migration) -> Job:
         lineage, release, is_small = self._lineage, migration.release, migration.is_small
         self.progress = f"rehearsing version {release.version}"
-        fits = self._rehearse_here(Migration(lineage, release)) if is_small else NotImplemented
+        is_safe = is_small and ENDED_EARLY not in lineage.entry.problem  # which outlasts restarts
+        fits = self._rehearse_here(Migration(lineage, release)) if is_safe else NotImplemented
         if fits is NotImplemented:
             with closing(self._fork(lambda: [migration.rehearse()])) as child:
                 yield from _until(lambda: not child.is_running)
                 (fits,) = child.results()
+        yield from self._await_others(REHEARSED)
         nid = self._cluster.host.nid
         name = f"before-{lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self._cluster.folder, name))
         # A node alone switches before it serves anybody, while the snapshot is still being written.
         yield from self._save(path, waits=not is_small or len(self._cluster.machine_offers()) > 1)
-        needs = {other: at for other, at in self._needs.items() if other != lineage.name and at > 1}
+        others = (other._lineage for other in self._drivers() if other is not self)
+        needs = {other.name: other.newest.version for other in others if other.newest.version > 1}
         entry = CatalogEntry(**lineage.record(release), needs=needs, backup=f"{path} on node {nid}")
         if fits:
             with ExitStack() as stack:
                 for converter in () if is_small else migration.conversions.values():
                     converter.follow()
                     stack.callback(converter.close)
-                yield from self._convert_ahead(migration) if not is_small else ()
+                convert = partial(self._convert_ahead, migration) if not is_small else tuple
+                yield from convert()
+                yield from self._await_others(PREPARED, convert)
                 lineage.migration = migration
                 stack.callback(setattr, lineage, "migration", None)
                 yield from self._switch(
@@ -235,6 +275,7 @@ class MigrationDriver:
                 )
         else:
             yield from self._rebuild(migration)
+            yield from self._await_others(PREPARED)
             yield from self._switch(release, MIGRATE, "replace", entry.encode(), {})
         self._cluster.host.log_info(
             f"{lineage.name} has version {release.version} now; the snapshot from before is {path}"

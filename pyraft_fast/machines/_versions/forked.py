@@ -18,6 +18,7 @@ from pyraft_fast.errors import CommandError, StorageError
 
 SECONDS_MAX: Final = 3600
 LENGTH_BYTES: Final = 4
+ENDED_EARLY: Final = "its process ended early"
 
 
 class ForkedJob:
@@ -52,7 +53,7 @@ class ForkedJob:
             if kind == "end":
                 return
             yield value
-        raise StorageError("its process ended early, probably for lack of memory or disk space")
+        raise StorageError(f"{ENDED_EARLY}, from a crash or for lack of memory or disk space")
 
     def close(self) -> None:
         """End the child and free the file."""

@@ -43,6 +43,7 @@ from pyraft_fast.machines._versions.schema import (
 )
 
 FORMER_MAX: Final = 32  # releases to which a program can go back
+NEEDS_OTHER: Final = "was not executed: it calls version"
 
 
 def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
@@ -548,7 +549,7 @@ class Lineage:
             least = wanted  # or a converter of this machine would convert its cents once more
         if not least <= active <= wanted or active not in self.releases:
             raise TryAgain(
-                f"'{transaction.command}' was not executed: it calls version {wanted} of "
+                f"'{transaction.command}' {NEEDS_OTHER} {wanted} of "
                 f"{self.name}, which has version {active}"
             )
         if transaction.is_write:

@@ -57,10 +57,10 @@ class Registry(MachineVersions):
 
     def _driver(self, lineage: Lineage) -> MigrationDriver:
         if lineage.name not in self._drivers:
-            needs = {name: lineage.newest.version for name, lineage in self.lineages.items()}
             self._drivers[lineage.name] = MigrationDriver(
-                lineage, self.cluster, self.executor, needs
-            )
+                lineage, self.cluster, self.executor,
+                lambda: map(self._driver, self.lineages.values()),
+            )  # fmt: skip
         return self._drivers[lineage.name]
 
     def examine(self) -> NodeOffers:

@@ -143,6 +143,9 @@ def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
             cluster.restart(node, machines=[Newer])
             cluster.run(2)
         cluster.run(15)  # a node that has died is waited for
+        for node in cluster.running() if mistake is crash else ():  # they forget their suspects
+            cluster.restart(node, machines=[Newer])
+            cluster.run(15)
         assert len(cluster.running()) == len(cluster.nodes) - (mistake is crash)
         assert "its migration failed" in cluster.client().info()["raft_migrations_failed"]
         assert cluster.client().call("shop.put", "c", "d") == ["c", "d"]
@@ -188,6 +191,42 @@ def test_a_migrate_waits_for_the_migration_of_the_machine_that_it_calls(monkeypa
         cluster.restart(cluster.leader(), machines=[NoFees, BillsInCents])
         cluster.run(5)
         assert cluster.client().call("bills.all") == [100, 700]
+
+
+def test_the_machines_of_a_release_switch_together_or_not_at_all(monkeypatch):
+    class Till(Fees, name="fees"):
+        @write
+        def bill(self, euros: int) -> None:
+            self.euros = euros
+            self.other(Bills).charge("fee", euros)
+
+    class NewTill(Fees, name="fees", version=2, earlier=[Till]):
+        @converts("euros")
+        @staticmethod
+        def inverted(old: int) -> int:
+            return 100 // old
+
+        @write(since=1)
+        def bill(self, euros: int) -> None:
+            self.other(BillsInCents).charge("fee", euros * 100)
+
+    def versions():
+        return [one.version for one in node.host.machines.versions.lineages.values()][:2]
+
+    monkeypatch.setattr(SnapshotScheduler, "save_copy", lambda it, saved, _: it.want(saved, None))
+    with Cluster(1, machines=[Bills, Till]) as cluster:
+        cluster.client().call("fees.bill", 0)
+        cluster.restart(node := cluster.leader(), machines=[BillsInCents, NewTill])
+        cluster.run(5)
+        assert versions() == [1, 1]
+        assert (
+            "waits for the migration of fees" in cluster.client().info()["raft_migrations_failed"]
+        )
+        cluster.client().call("fees.bill", 4)
+        cluster.run_until(lambda: 2 in versions())
+        cluster.run(0.05)
+        assert versions() == [2, 2]
+        assert cluster.client().call("bills.all") == [400]
 
 
 def test_a_migrate_of_version_1_is_reported():

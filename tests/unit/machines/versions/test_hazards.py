@@ -107,7 +107,7 @@ def test_a_step_that_would_fail_stays_out_of_the_log() -> None:
 
     cluster: Any = SimpleNamespace(propose=propose, machine_offers=dict, loop=time)
     with pytest.raises(CommandError, match="a negative price"):
-        list(islice(MigrationDriver(run.lineage, cluster, run.versions.executor, {})._due(), 100))
+        list(islice(MigrationDriver(run.lineage, cluster, run.versions.executor, list)._due(), 100))
 
 
 def test_a_note_does_not_move_the_cursor_back() -> None:
