@@ -64,6 +64,7 @@ from pyraft_fast.errors import (
 MAGIC = "pyraft-fast snapshot"
 VERSION = 1
 VERSION_AGREED = 2  # includes an agreement, which release 0.1 cannot read
+VERSION_LEVEL_6 = 3  # the same layout, but release 0.5 would misread the data
 
 _SYNC_BYTES = 1 << 20
 
@@ -77,6 +78,7 @@ class Meta(NamedTuple):
     keys        the number of items that the writer announced
     digests     the divergence guard's running sums; empty in older files or without the guard
     agreement   the meaning of later commands, as encoded by serving; b"" for the initial one
+    is_level_6  the data follow the rules of level 6 or higher
     """
 
     cluster: int
@@ -88,6 +90,7 @@ class Meta(NamedTuple):
     keys: int
     digests: tuple[int, ...] = ()
     agreement: bytes = b""
+    is_level_6: bool = False
 
 
 @runtime_checkable
@@ -203,10 +206,12 @@ def _encode_meta(meta: Meta) -> bytes:
     sessions = [
         [incarnation, start, batch] for incarnation, (start, batch) in sorted(meta.sessions.items())
     ]
-    version = VERSION_AGREED if meta.agreement else VERSION
+    version = VERSION_LEVEL_6 if meta.is_level_6 else VERSION_AGREED if meta.agreement else VERSION
     values = meta._asdict() | {"magic": MAGIC, "version": version, "sessions": sessions}
     if not meta.agreement:
         del values["agreement"]
+    if not meta.is_level_6:
+        del values["is_level_6"]
     try:
         return packb(values)
     except CommandError as error:
@@ -488,7 +493,7 @@ def _decode_meta(path: str, record: bytes) -> Meta:
         values: Any = unpackb(record[HEADER_SIZE:])
         if values["magic"] != MAGIC:
             raise StorageError("it is not a snapshot of this program")
-        if values["version"] not in (VERSION, VERSION_AGREED):
+        if values["version"] not in (VERSION, VERSION_AGREED, VERSION_LEVEL_6):
             raise NewerFile(f"its format {values['version']} is not known to this program")
         sessions = {incarnation: (start, batch) for incarnation, start, batch in values["sessions"]}
         values = {**Meta._field_defaults, **values, "sessions": sessions}

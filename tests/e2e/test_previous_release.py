@@ -78,6 +78,34 @@ def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
 
 
 @pytest.mark.timeout(600)
+def test_the_release_before_does_not_serve_once_the_level_has_risen(tmp_path: Path) -> None:
+    made, old = Cluster(tmp_path, 3), released(PREVIOUS[LEVEL_MIN])
+    try:
+        for node in made.nodes:
+            node.env = old
+        first, _, third = made.start(*PATIENT).nodes
+        restart_all(made, {})
+        assert third.stop() == 0
+        assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
+        third.env = old
+        third.start()
+        eventually(lambda: third not in made.running(), what=third.text)
+        assert "needs release 0.6" in third.text()
+
+        third.env = {}
+        third.start()
+        made.wait_ready()
+        ask(third, "CHECKPOINT")
+        assert third.stop() == 0
+        third.env = old
+        third.start()
+        eventually(lambda: third not in made.running(), what=third.text)
+        assert "written by a newer version" in third.text()
+    finally:
+        made.cleanup()
+
+
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("level", range(1, LEVEL_MIN))
 def test_an_older_release_is_not_joined_but_its_files_open(tmp_path: Path, level: int) -> None:
     made = Cluster(tmp_path, 3, JOURNAL) if level > 1 else Cluster(tmp_path, 3)

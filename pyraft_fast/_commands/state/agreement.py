@@ -31,6 +31,8 @@ LEVEL_MIN: Final = 5  # of the release before; lower levels are replayed, but ta
 SYSTEM_OFFSET: Final = 1
 # The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
+# Release 0.5 would accept any level. It stops at this entry, which comes with a rise to level 6.
+NEEDS_RELEASE: Final = "this cluster needs release 0.6 or later"
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
 

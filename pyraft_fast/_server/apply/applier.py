@@ -572,4 +572,5 @@ class Applier:
             keys=store.databases.count_keys(),
             digests=self._track.saved(),
             agreement=store.agreement.encode() if store.agreement != Agreement() else b"",
+            is_level_6=store.level >= 6,
         )

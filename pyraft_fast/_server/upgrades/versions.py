@@ -34,6 +34,7 @@ from pyraft_fast._commands.state.agreement import (
     AGREE,
     LEVEL,
     LEVEL_MIN,
+    NEEDS_RELEASE,
     SYSTEM_OFFSET,
     Agreement,
     Lacking,
@@ -411,6 +412,8 @@ class Versions:
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
         self.owner.write_ahead([AGREE, agreement.index, changed.encode()])
+        if changed.level > max(agreement.level, LEVEL_MIN):
+            self.owner.write_ahead([NEEDS_RELEASE])
 
     # For migrations; see `upgrades.MigrationHost`
 
@@ -587,6 +590,7 @@ class Versions:
 
 SYSTEM: Final[dict[str, Function]] = {
     AGREE: do_agree,
+    NEEDS_RELEASE: lambda node, words: None,
     REPAIR: do_repair,
     PART: do_part,
     EXTEND: do_extend,

@@ -39,6 +39,7 @@ class RestoredTimers:
         if self._is_held:
             return (
                 f"{found} All timers are held, so that none repeats a mistake.\n"
+                "Start the nodes with this release, because 0.5 ignores that hold.\n"
                 "After the start, list them with RAFT.TIMERS, and remove any that must not run "
                 "with\nRAFT.TIMER CANCEL field key. No timer runs until you send:\n"
                 "  RAFT.TIMER RELEASE\n"
