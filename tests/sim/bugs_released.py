@@ -129,6 +129,12 @@ RELEASED: Final[list[Bug]] = [
         seeds=9,
     ),
     bug(
+        "read-crash-travels",
+        "a read that has crashed its node runs unguarded on the next",
+        (f"{SUPERVISOR}._report", "is_read and call.has_crashed", "False"),
+        seeds=200,
+    ),
+    bug(
         "endless-write",
         "the other nodes do not hear of a write that hangs",
         ("_consensus.call_watch:CallWatch._poll", "self._send(call.encode())", "pass"),

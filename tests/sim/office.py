@@ -127,6 +127,10 @@ class Office(Machine):
         elif process.machine.simulation.nemesis.allows_bad_calls:
             process.machine.fail_in_call(how)
 
+    @read
+    def stumble(self) -> None:
+        asyncio.get_running_loop().process.machine.fail_in_call("crash")
+
     @write
     def misbehave_later(self, how: str, name: str, count: int) -> None:
         for number in range(count):

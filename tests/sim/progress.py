@@ -43,6 +43,8 @@ class Progress:
     def __init__(self, simulation: Simulation) -> None:
         self.simulation, self.world = simulation, simulation.world
         self.random = Random(f"{simulation.seed} progress")
+        # Not drawn from while time passes, so a seed keeps its trouble when the product changes.
+        self.choice = Random(f"{simulation.seed} trouble").choice
         self.answered_at = 0.0  # when the probe last succeeded
         self.spared: Machine | None = None  # the node that is in trouble
         self.is_on = False
@@ -105,7 +107,7 @@ class Progress:
         names = [name for name in troubles if name in features]
         if len(others) < 2 or not names:
             return
-        name = self.random.choice(names)
+        name = self.choice(names)
         if name == "hung program":  # after a takeover, the next one is slower on purpose
             world.run(world.now + 2 * WARY_SECONDS, lambda: not any(map(_is_wary, others)))
         simulation.log_event("", "one trouble: %s", name)
@@ -117,7 +119,7 @@ class Progress:
             world.run(world.now + 0.01)
         world.run(world.now + STUCK_SECONDS, simulation.operator.is_settled)
         leader, *others = self._voters()  # priorities may have moved the leadership meanwhile
-        troubles[name](leader, self.random.choice(others))
+        troubles[name](leader, self.choice(others))
         began = self.answered_at = world.now
         if name == "full memory":
             world.run(began + PROBE_SECONDS)
@@ -168,16 +170,23 @@ class Progress:
             self.simulation.connections.dial(follower).send("config", "set", "raft-priority", "9")
 
     def _misbehave(self, leader: Machine, follower: Machine) -> None:
-        how = self.random.choice(("crash", "hang"))
-        words = self.random.choice((["misbehave", how, "x"], ["misbehave_later", how, "x", "1"]))
+        how = self.choice(("crash", "crash", "hang", "hang", "read"))
+        if how == "read":  # a client takes it from one node to the next
+            for seconds, machine in ((0, follower), (1.5, leader)):
+                self.world.harness.after(seconds, self._read_and_crash, machine)
+            return
+        words = self.choice((["misbehave", how, "x"], ["misbehave_later", how, "x", "1"]))
         for seconds in (0, 1.5, 3):
             self.world.harness.after(seconds, self.send, follower, f"office.{words[0]}", *words[1:])
+
+    def _read_and_crash(self, machine: Machine) -> None:
+        self.simulation.connections.dial(machine).send("office.stumble")
 
     def _plan_slow_timers(self, leader: Machine, follower: Machine) -> None:
         self.send(follower, "office.misbehave_later", "slow", "slow", "20")
 
     def _differ(self, leader: Machine, follower: Machine) -> None:
-        self.simulation.diverging.strike(self.random.choice(([follower], self._machines())))
+        self.simulation.diverging.strike(self.choice(([follower], self._machines())))
         self.world.harness.after(2.5, self.simulation.diverging.strike, [follower])
         # The busy callers now wait for answers that are held, but new ones keep coming.
         for machine in self._machines() if Office in self.simulation.classes else ():
