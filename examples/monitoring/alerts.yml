@@ -20,6 +20,14 @@ groups:
           summary: "no node of {{ $labels.job }} answers"
           description: All nodes are dead, or Prometheus cannot reach them. Their logs and dmesg say why they ended. A common cause is a memory limit that all have reached.
 
+      - alert: PyraftAllNodesReplaying
+        expr: min by (job) (pyraft_replaying) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "no node of {{ $labels.job }} has caught up with the log"
+          description: Clients get LOADING. /readyz shows the progress; if there is none, the nodes' logs say what they need.
+
       - alert: PyraftGroupDown
         expr: max by (job, group) (pyraft_group_up) == 0 unless max by (job, group) (pyraft_group_slots) == 0
         for: 15s

@@ -68,6 +68,7 @@ cdef enum:
     SCAN_MAX = 4096  # keys scanned when a handler asks for all values
     CHECK_EVERY = 16  # one in this many runs of a read handler is checked
     PLAIN_LIST_MAX = 10_000  # elements; copying more for each command would be too slow
+    READ_COPY_MAX = 256  # elements of a value, nested ones included, that a read gets as a copy
     SHOWN_MAX = 128  # characters of a key in an error
     COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one
 
@@ -105,6 +106,8 @@ cdef class KeyTracker:
     cdef bint is_read_only
     cdef readonly object copier  # None, except between `seal` and `unseal`
     cdef dict copies  # by key: the copy that was handed out, and its digest
+    cdef object read_copier  # copies what is no plain container, while a read runs
+    cdef dict read_copies  # by key: the copy that the running read has got
     cdef unsigned long thread
     cdef bint has_overflowed
     cdef bint cleared
@@ -126,6 +129,7 @@ cdef class KeyTracker:
         self.fetched = {}
         self.hits = {}
         self.copies = {}
+        self.read_copies = {}
 
     def reserve(self, bint is_reserved, /):
         """Let only this thread change the data, or all threads again."""
@@ -244,6 +248,16 @@ cdef class KeyTracker:
             self.copies[key] = copy, checked(copy)
         return self.copies[key][0]
 
+    cdef object read_copy(self, object key, object value):
+        """A read runs on one node, so what it does to a small value must not reach the data."""
+        cdef Py_ssize_t left = READ_COPY_MAX
+        if key in self.read_copies:
+            return self.read_copies[key]
+        copy = copy_of(value, &left, self.read_copier)
+        if PyDict_Size(self.read_copies) < KEYS_MAX:
+            self.read_copies[key] = copy
+        return copy
+
     cdef inline bint is_sealed(self) noexcept:
         return self.copier is not None and self.thread == PyThread_get_thread_ident()
 
@@ -299,10 +313,12 @@ cdef class KeyTracker:
         self.is_digesting = self.is_read_only = False
         if was_digesting:
             for key, before in self.fetched.items():
-                now = checked(data.get_unpacked(key))
+                now = checked(self.read_copies.get(key, data.get_unpacked(key)))
                 if now != <u64>before:
                     changed = key
             PyDict_Clear(self.fetched)
+        if PyDict_Size(self.read_copies):
+            PyDict_Clear(self.read_copies)
         return changed
 
     cdef int hit(self, object key) except -1:
@@ -667,7 +683,12 @@ cdef class Keyspace(GrowingDict):
         if is_list and is_keeping:
             value = list(value)
             self.put(key, value)
-        return _ReadOnlyList(value) if is_list and not is_keeping else value
+        if is_list and not is_keeping:
+            return _ReadOnlyList(value)
+        is_reading = tracker.is_read_only and tracker.thread == PyThread_get_thread_ident()
+        if is_reading and not is_fixed(<PyObject*> value):
+            return tracker.read_copy(key, value)
+        return value
 
     cdef object fetched(self, object key, PyObject* found):
         """The value `found` at `key`, as it is handed out and tracked."""
@@ -909,8 +930,8 @@ cdef class DigestedRow:
 cdef class ReadHandler:
     """Wraps a read handler, and keeps it from changing data.
 
-    Setting or removing a key is refused. In-place changes to a fetched list or dict are detected
-    afterwards, in the first run and then in every 16th.
+    Setting or removing a key is refused, and small containers are handed out as copies. In-place
+    changes are reported afterwards, in the first run and then in every 16th.
     """
 
     cdef object run
@@ -918,11 +939,12 @@ cdef class ReadHandler:
     cdef Keyspace data
     cdef unsigned long long runs
 
-    def __init__(self, run, KeyTracker tracker, Keyspace data, /):
+    def __init__(self, run, KeyTracker tracker, Keyspace data, copier, /):
         self.run = run
         self.tracker = tracker
         self.data = data
         self.runs = 0
+        tracker.read_copier = copier
 
     def __call__(self, node, words, /):
         """Run the handler. Raises RuntimeError if it changed anything."""
@@ -937,5 +959,5 @@ cdef class ReadHandler:
             key = tracker.unlock(self.data)
             if key is not _nothing:
                 raise RuntimeError(
-                    f"it reads (flag 'r') and changed {shown(key)}, on this node alone"
+                    f"it reads (flag 'r') and changed {shown(key)}: copy the value first"
                 )

@@ -155,7 +155,14 @@ class LiveValues(ValuesView[Any]):
 
 @final
 class ReadHandler:
-    def __init__(self, run: Callable[..., Any], tracker: KeyTracker, data: Keyspace, /) -> None: ...
+    def __init__(
+        self,
+        run: Callable[..., Any],
+        tracker: KeyTracker,
+        data: Keyspace,
+        copier: Callable[[Any], Any],
+        /,
+    ) -> None: ...
     def __call__(self, node: Any, words: Any, /) -> Any: ...
 
 @final

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from types import SimpleNamespace
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
@@ -158,8 +159,15 @@ class MachineCommand:
                 raise self._lineage.mismatch(method.name, int(wanted), version)
             preparation.run(words, bool(wanted))
 
+        def guarded(words: list[Any]) -> None:
+            if words[0] is self.local_name:
+                prepare(words)
+            else:  # a client takes the call to the next node if a validator hangs on this one
+                self._executor.run_read(check, words)
+
+        check = SimpleNamespace(name=method.name, read=prepare)
         if preparation.has_checks:
-            return prepare
+            return guarded
         screen = _screen(method)
         return None if screen is None else partial(screen.prepare, prepare)
 

@@ -125,7 +125,13 @@ class Machines:
     def _make(self, shape: Shape) -> Machine:
         """Create a machine and connect it to this node's stores."""
         kind, transaction = shape.kind, self._transaction
-        machine = kind()
+        try:
+            machine = kind()
+        except AttributeError as error:
+            raise ConfigError(
+                f"{kind.__name__}.__init__ cannot use the state: give the fields their defaults in "
+                "the class, and do not make it a dataclass"
+            ) from error
         title, key = kind.machine_name, changed_key(kind)
         fields = StoredFields(
             title, transaction, {**shape.fields, **shape.implicit}, shape.defaults,

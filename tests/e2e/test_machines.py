@@ -217,3 +217,37 @@ def test_a_write_that_is_slower_than_the_timeout_runs_once_and_is_answered(tmp_p
         with next(one for one in made.nodes if one is not leader).client() as client:
             assert client.execute_command("reports.make", 3, str(runs)) == 1
         assert len(runs.read_text().split()) == 1 and made.leader() is leader
+
+
+STOPPING = """
+from pyraft_fast import Machine, Timers, raft, read, write
+
+class Seats(Machine):
+    timers: Timers
+
+    @write
+    def hold(self) -> None:
+        self.timers.after(0.2, key="a").release()
+
+    @write
+    def release(self) -> None:
+        node.shutdown()
+        raise KeyError("a")
+
+    @read
+    def failures(self) -> int:
+        return self.timers["a"].failures
+
+node = raft.make_default_node(machines=[Seats])
+raise SystemExit(node.run())
+"""
+
+
+@pytest.mark.long
+def test_a_timer_that_stops_its_node_costs_no_other(tmp_path: Path) -> None:
+    (tmp_path / "stopping.py").write_text(STOPPING)
+    with cluster(tmp_path, 3, *PATIENT, program=[str(tmp_path / "stopping.py")]) as made:
+        with made.follower().client() as client:
+            client.execute_command("seats.hold")
+            eventually(lambda: client.execute_command("seats.failures") >= 3, what=made.tails)
+        eventually(lambda: len(made.running()) == 2, what=made.tails)

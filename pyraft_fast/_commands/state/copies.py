@@ -7,7 +7,7 @@ need no copy. Instances of a program's own classes are left to the program.
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from typing import Any, Final
 
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream
@@ -15,6 +15,7 @@ from pyraft_fast._native import _keyspace
 from pyraft_fast.errors import CommandError
 
 FIXED: Final = frozenset({type(None), bool, int, float, str, bytes})
+SMALL_MAX: Final = 256  # elements
 
 
 class Unshared:
@@ -59,6 +60,11 @@ def copy_other(value: Any) -> Any:
     if isinstance(value, (RedisSet, SortedSet, Stream, set, bytearray)):
         return value.copy()
     return _VIEWS[kind](value) if kind in _VIEWS else value
+
+
+def copy_small(value: Any) -> Any:
+    """Like `copy_other`, but a large collection is returned as it is."""
+    return copy_other(value) if isinstance(value, Sized) and len(value) <= SMALL_MAX else value
 
 
 _VIEWS: Final[dict[type, Callable[[Any], Any]]] = {  # views would show later changes

@@ -16,6 +16,7 @@ from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
 from pyraft_fast._commands.state import agreement
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.copies import copy_small
 from pyraft_fast._commands.state.databases import database_at, name_in, within
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.syntax import ANY
@@ -292,7 +293,7 @@ class DispatchTable:
         store = self._host.store
         if spec.source is Source.BUILT_IN:
             return function
-        return self.wrap_read(ReadHandler(function, store.tracker, store.data))
+        return self.wrap_read(ReadHandler(function, store.tracker, store.data, copy_small))
 
     def _writing(self, spec: CommandSpec) -> Handler:
         """Wrap a program's write to check that its values can be stored."""

@@ -195,7 +195,7 @@ class CallSupervisor:
             self.end()
 
     def _run_read(self, run: Any, words: list[Any]) -> Any:
-        """Run a machine's read. Raises TryAgain if another node is stuck in the same call.
+        """Run a read, or a write's validators. TryAgain if another node is stuck in the same call.
 
         Other calls of the command go on, since that node may just have been frozen.
         """

@@ -129,7 +129,10 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     }
     problems += [problem for timer in timers.values() for problem in _timer_problems(timer)]
     status["problems"] = [*dict.fromkeys([*status["problems"], *problems])]
-    if refusing and len(refusing) == len(infos):
+    is_loading = {info.get("raft_replaying") for info in infos.values()} == {"1"}
+    # A member that is ready may be out of our reach.
+    is_loading = is_loading and all(member["state"] != "ready" for member in status["members"])
+    if is_loading or (refusing and len(refusing) == len(infos)):
         status["health"] = "unavailable"
     elif problems and status["health"] == "healthy":
         status["health"] = "degraded"

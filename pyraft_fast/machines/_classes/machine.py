@@ -233,6 +233,9 @@ class Machine:
             raise AttributeError(f"{name} is a field and cannot be deleted: assign another value")
         super().__delattr__(name)
 
+    def __copy__(self) -> NoReturn:
+        raise TypeError("a copy of a machine would change the same state: copy its fields instead")
+
     @property
     def now(self) -> datetime:
         """The time of the command by the cluster's clock, which also decides when items expire."""

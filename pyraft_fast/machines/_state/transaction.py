@@ -449,6 +449,8 @@ class StoreView:
             notes.has_unknown = False
             with suppress(msgspec.ValidationError):
                 old = form.fetch(before, notes)
+                if notes.has_unknown:  # a fetch would have noted it
+                    transaction.unknown.unfetched.add(place)
                 if notes.has_unknown or transaction.has_unknown:
                     transaction.note_unknown(place, form, decode(before), old)
         if not transaction.has_unknown:

@@ -5,7 +5,8 @@ it ships an order, the note must stay. So a write remembers such fields for each
 fetches. An object that it stores gets those of the first of these that exists:
 
 1. the same object, even if that had none;
-2. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE;
+2. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE, unless
+   the write never fetched that one, and has plainly copied another;
 3. an object of its class with equal known fields, which the value no longer has, as after a copy.
    If there are several, it must be part of the original of the record around it, or be of the same
    item, or share its very strings while the next one with other unknown fields does not.
@@ -72,6 +73,12 @@ class Record(NamedTuple):
             return any(last == name and self.path.startswith(start) for start, _, last in starts)
         return f"{self.path}.{name}" in paths
 
+    def is_original_of(self, other: Record) -> bool:
+        """Like `may_be_copied_to`, with a string as evidence. Python shares single characters."""
+        texts = [_texts(one.codec.lower(one.value, ENCODE)) for one in (self, other)]
+        shared = (ours for ours, theirs in zip(*texts, strict=False) if ours is theirs)
+        return any(len(text) > 1 for text in shared) and self.may_be_copied_to(other)
+
     def may_be_copied_to(self, other: Record) -> bool:
         """A copy has the very same strings. So a new `Plan("free")` is no copy of Ann's."""
         texts = [_texts(one.codec.lower(one.value, ENCODE)) for one in (self, self, other)]
@@ -102,6 +109,7 @@ class UnknownFields:
     def clear(self) -> None:
         """The write has ended."""
         self.by_place: dict[Any, list[Record]] = {}
+        self.unfetched: set[Any] = set()  # the places that the write has only assigned to
         self._by_object: dict[int, Record] = {}
         self._by_contents: dict[Any, list[Record]] = defaultdict(list)
 
@@ -126,7 +134,7 @@ class UnknownFields:
         sources: dict[int, Record | None] = {}
         for record in records:
             source = sources[id(record)] = self._by_object.get(id(record.value)) or self._source(
-                record, sources.get(id(record.parent)), before, taken
+                record, sources.get(id(record.parent)), before, taken, place in self.unfetched
             )
             if source is None:
                 new.add(record.path)
@@ -143,16 +151,18 @@ class UnknownFields:
         return data
 
     def _source(
-        self, record: Record, parent: Record | None, before: list[Record], taken: set[int]
-    ) -> Record | None:
+        self, record: Record, parent: Record | None, before: list[Record], taken: set[int],
+        is_unfetched: bool,
+    ) -> Record | None:  # fmt: skip
         """The object whose unknown fields a new one gets.
 
         `parent` is the source of the record that contains it. `before` are those of the same place.
         """
         is_item = before and not (record.path or before[0].path)
+        alike = self._by_contents.get(record.contents, [])
         if is_item and before[0].codec.cls is record.codec.cls:
-            return before[0]
-        alike = self._by_contents.get(record.contents, ())
+            is_copy = is_unfetched and len(alike) == 1 and alike[0].is_original_of(record)
+            return alike[0] if is_copy else before[0]
         free, own = [one for one in alike if id(one.value) not in taken], {*map(id, before)}
         near = [one for one in free if parent is not None and one.parent is parent]
         if near := near or [one for one in free if id(one) in own]:

@@ -284,6 +284,9 @@ class Migration:
                     )
                 else:
                     is_replaced = _is_replaced(fields, name)
+                if not is_replaced and "Stored(missing=" in loss:
+                    attribute = self.release.shape.attribute(name)
+                    raise CommandError(f"{loss}, or compute it with a @converts({attribute!r})")
                 if not is_replaced:
                     raise CommandError(
                         loss if "Stored(" in loss else f"{loss}; {self._remedy(name, loss)}"

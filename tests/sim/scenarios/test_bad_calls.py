@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Annotated
 
 import pytest
+from pydantic import AfterValidator
 
 from pyraft_fast import Leases, Machine, Timers, read, write
 from pyraft_fast._commands.state import rules
@@ -16,6 +18,10 @@ from tests.support.samples import sample
 
 def process():
     return asyncio.get_running_loop().process
+
+
+def hang(name: str) -> str:
+    return process().machine.fail_in_call("hang") if name == "hang" else name
 
 
 class Photos(Machine):
@@ -51,6 +57,10 @@ class Photos(Machine):
             self.locks["lock"] = 1
             self.locks.expire("lock", 1)
         return is_held
+
+    @write
+    def rename(self, name: Annotated[str, AfterValidator(hang)]) -> str:
+        return name
 
     @read
     def numbers(self) -> list[int]:
@@ -105,6 +115,16 @@ def test_an_endless_read_costs_one_node_wherever_it_is_sent_again(cluster):
     cluster.run(2)
     cluster.client(others[0]).send("photos.measure", "hang")
     cluster.run_until(lambda: others[0].is_paused)  # the refusal has ended with its cause
+
+
+def test_an_endless_validator_costs_one_node_wherever_its_call_is_sent_again(cluster):
+    first = cluster.follower()
+    cluster.client(first).send("photos.rename", "hang")
+    cluster.run(4)
+    for node in {*cluster.nodes} - {first}:
+        assert cluster.client(node).send("photos.rename", "hang").error.startswith("TRYAGAIN")
+        assert cluster.client(node).call("photos.rename", "fine") == "fine"
+    assert lost(cluster) == [first]
 
 
 def test_a_read_that_crashes_costs_one_node_wherever_it_is_sent_again(cluster):

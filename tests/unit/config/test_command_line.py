@@ -138,6 +138,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
             "repaired: why",
         ),
         ({}, {"raft_unready": "why"}, "degraded", "b:1 is not ready: why"),
+        (*[{"raft_unready": "why", "raft_replaying": "1"}] * 2, "unavailable", "not ready: why"),
         ({}, timers(0, 0, 0), "healthy", ""),
         ({}, timers(2, 0, 0), "degraded", "2 timers are failing; see RAFT.TIMERS a.b FAILING"),
         ({}, timers(0, 1, 0), "degraded", "1 timer is held; see RAFT.TIMERS a.b HELD"),
@@ -145,7 +146,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
     ],
 )
 def test_healthy_means_that_writes_work(first: Any, second: Any, health: str, said: str) -> None:
-    found: dict[str, Any] = {"health": "healthy", "problems": []}
+    found: dict[str, Any] = {"health": "healthy", "problems": [], "members": []}
     status.add_problems(found, {"a:1": first, "b:1": second})
     assert found["health"] == health and said in "".join(found["problems"])
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import functools
 import sys
 import threading
@@ -212,3 +213,10 @@ def test_a_field_cannot_be_set_behind_the_machines_back(name: str, through: str)
         with pytest.raises(CommandError, match=f"write self.{name} = "):
             cluster[Shop].reset()
         assert cluster[Shop].add("b") == ["a", "b", "a", "b"]
+
+
+def test_a_machine_cannot_be_copied_or_set_up_in_init() -> None:
+    with pytest.raises(TypeError, match="copy its fields"):
+        Bench(Tickets)(copy.copy)
+    with pytest.raises(ConfigError, match="give the fields their defaults"):
+        Bench(machine({"n": int}, {"__init__": lambda self: setattr(self, "n", 1)}))

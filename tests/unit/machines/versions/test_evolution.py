@@ -153,6 +153,17 @@ def test_an_assigned_item_keeps_unknown_fields_unless_its_key_was_removed() -> N
     assert third(lambda m: m.t.copy()) == {"kept": new(2, 7), "removed": new(2, 0)}
 
 
+def test_a_copy_that_overwrites_another_item_has_its_originals_unknown_fields() -> None:
+    old, new = (make_dataclass("R", [("a", str), *more]) for more in ([], [("b", int, 0)]))
+    first = Bench(machine({"t": dict[str, new]})).migrate()
+    first(lambda m: m.t.update(x=new("Picasso", 9), y=new("poster", 1), z=new("print", 2)))
+    second = Bench(machine({"t": dict[str, old]}), before=first)
+    second(lambda m: m.t.update(y=replace(m.t["x"])))
+    second(lambda m: m.t.update(z=replace(m.t["z"], a=m.t["x"].a)))
+    third = Bench(machine({"t": dict[str, new]}), before=second)
+    assert third(lambda m: [m.t["y"], m.t["z"]]) == [new("Picasso", 9), new("Picasso", 2)]
+
+
 def test_the_loss_of_an_unknown_field_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     old, new = (make_dataclass("R", [("a", int), *more]) for more in ([], [("b", int, 0)]))
     first = Bench(machine({"log": list[new]})).migrate()

@@ -192,3 +192,11 @@ def test_the_releases_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     finally:
         for name in names:
             del sys.modules[name]
+
+
+def test_a_migration_that_adds_a_required_field_is_also_told_of_converters() -> None:
+    old, new = record(("euros", float)), record(("cents", int))
+    before = Bench(machine({"t": dict[str, old]})).migrate()
+    before(lambda m: m.t.update(a=old(2.5)))
+    with pytest.raises(CommandError, match=r"or compute it with a @converts\('t'\)"):
+        Bench(machine({"t": dict[str, new]}, version=2), before=before).migrate()

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.noop import idle
+from pyraft_fast._commands.state.copies import copy_small
 from pyraft_fast._native._keyspace import ReadHandler
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
@@ -84,12 +85,10 @@ def test_a_read_that_changes_a_value_in_place_is_reported(tmp_path: Path, name: 
     with running(tmp_path) as node, node.client() as client:
         node.in_loop(lambda: filled(node))
         node.worker.handler["peek"] = [lambda node, words: str(TOLD[name](node)), "r", 0, 0]
+        before = seen(node)
         told = [client.ask("PEEK") for _ in range(33)]
-        marks = [at for at, line in enumerate(told) if line.startswith("-")]
-        if name == "values":
-            assert marks == [0], "then they are empty"
-        else:
-            assert marks[0] == 0 and set(marks) <= {0, 16, 32}
+        assert [at for at, line in enumerate(told) if line.startswith("-")] == [0, 16, 32]
+        assert seen(node) == before
         assert told[0].startswith("-ERR handler 'peek' failed: RuntimeError: it reads (flag 'r')")
 
 
@@ -180,7 +179,7 @@ def test_built_in_reads_change_no_data() -> None:
     lines = [line.split() for row in rows for line in row.split("|") if line]
     node.store.begin_read(node.store.now_ms)
     for words in lines:
-        ReadHandler(reads[words[0]], node.store.tracker, node.store.data)(node, words)
+        ReadHandler(reads[words[0]], node.store.tracker, node.store.data, copy_small)(node, words)
     assert seen(node) == before
     assert {words[0] for words in lines} == set(reads) - {
         "raft.state",
