@@ -38,6 +38,7 @@ ERRORS: Final = (
     "WRONGPASS",
     "NOPERM",
     "ERR office.misbehave",  # has crashed or hung
+    "ERR office.stumble crashed",
     "ERR handler 'office.misbehave'",
     "ERR (no text)",
     "ERR 'seats.add' of version",  # the caller is too old
