@@ -389,6 +389,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     lines = [(f"raft_{shown}", info.get(name, "")) for shown, name in _RAFT_LINES.items()]
     lines.append(("raft_ready", int(info.get("unready") == "")))
     lines.append(("raft_unready", info.get("unready", "")))
+    lines.append(("raft_replaying", int(bool(info.get("replaying")))))
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",
         "commands_isolated", "commands_refused", "commands_suspended", "versions_needed",
