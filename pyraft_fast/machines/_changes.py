@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import time
 from collections.abc import Callable, Generator, Mapping
 from functools import partial
@@ -280,6 +281,8 @@ def until(
     seconds: float | None,
 ) -> Condition[T]:  # fmt: skip
     """Evaluate a condition now and after each change to its machine, until it is true."""
+    if inspect.iscoroutinefunction(condition):  # its coroutine would count as true
+        raise TypeError("a condition must be a plain function, not `async def`")
 
     def until(machine: M) -> Any:
         found = condition(machine) or machine.wait(seconds, LATE)

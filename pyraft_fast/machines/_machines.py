@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, cast
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
@@ -14,7 +14,7 @@ from pyraft_fast.errors import ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.savepoints import OtherMachine
+from pyraft_fast.machines._classes.savepoints import EarlierMachine, OtherMachine
 from pyraft_fast.machines._classes.shape import Method, Shape, shape_of
 from pyraft_fast.machines._command import MachineCommand, waiting
 from pyraft_fast.machines._execution.executor import MachineExecutor
@@ -190,11 +190,18 @@ class Machines:
         lineage = lineages.get(kind.machine_name)
         if lineage is None:
             return self.find(kind)
-        machine = lineage.admit_other(lineages[caller], kind.machine_version or 1)
-        if lineage.conflict:
-            raise TryAgain(f"'{self._transaction.command}' was not executed: {lineage.conflict}")
-        other: Machine = self._others[id(machine)]
-        return other
+        wanted, transaction = kind.machine_version or 1, self._transaction
+        try:
+            machine = lineage.admit_other(lineages[caller], wanted)
+            if lineage.conflict:
+                raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
+        except TryAgain as error:
+            transaction.waited = error
+            raise
+        other: Any = self._others[id(machine)]
+        if (machine.machine_version or 1) < wanted:
+            other = EarlierMachine(other, kind, lineage.other_mismatch(wanted))
+        return cast(Machine, other)
 
     def submit_pinned(self, submit: Ask, words: list[Any]) -> Future:
         """Call `submit`, so that this program's call gets its own meaning or is refused."""

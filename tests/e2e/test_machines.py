@@ -11,6 +11,7 @@ import pytest
 import redis
 
 from tests.e2e.cluster import PATIENT, Cluster, Node, cluster, eventually
+from tests.e2e.commands import ask
 
 PROGRAM = """
 import threading
@@ -251,3 +252,50 @@ def test_a_timer_that_stops_its_node_costs_no_other(tmp_path: Path) -> None:
             client.execute_command("seats.hold")
             eventually(lambda: client.execute_command("seats.failures") >= 3, what=made.tails)
         eventually(lambda: len(made.running()) == 2, what=made.tails)
+
+
+DEPENDENT = """
+import os
+from pyraft_fast import Machine, raft, write
+
+class Coupons(Machine):
+    @write
+    def use(self) -> int:
+        return 1
+
+class Bills(Machine):
+    count: int = 0
+
+    @write
+    def add(self) -> int:
+        self.count += self.other(Coupons).use()
+        return self.count
+
+class NewCoupons(Coupons, name="coupons", version=2, earlier=[Coupons]): ...
+
+class NewBills(Bills, name="bills", version=2, earlier=[Bills]):
+    def migrate(self, version: int) -> None:
+        self.count = self.other(NewCoupons).use() * 100 // (self.count - 1)
+
+machines = [NewCoupons, NewBills] if os.environ.get("IS_NEW") else [Coupons, Bills]
+raise SystemExit(raft.make_default_node(machines=machines).run())
+"""
+
+
+def test_a_machine_stays_while_the_migrate_that_needs_its_new_version_would_fail(
+    tmp_path: Path,
+) -> None:
+    def versions() -> list[int]:
+        return [one["version"] for one in ask(node, "RAFT.VERSIONS")["machines"].values()]
+
+    (tmp_path / "bills.py").write_text(DEPENDENT)
+    with cluster(tmp_path, 1, program=[str(tmp_path / "bills.py")]) as made:
+        (node,) = made.nodes
+        assert ask(node, "bills.add") == 1
+        node.stop()
+        node.env = {"IS_NEW": "1"}
+        node.start()
+        eventually(lambda: "ZeroDivisionError" in node.text(), what=node.text)
+        assert versions() == [1, 1]
+        assert ask(node, "bills.add") == 2
+        eventually(lambda: versions() == [2, 2], what=node.text)

@@ -13,7 +13,7 @@ from copy import deepcopy
 from enum import Enum
 from functools import lru_cache, partial
 from types import MemberDescriptorType, ModuleType
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
@@ -126,6 +126,26 @@ class OtherMachine:
 
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self._machine, name, value)
+
+
+class EarlierMachine:
+    """Stands in for a class that is not in charge yet, whose 900 cents would count as euros.
+
+    It has only the commands that `since` vouches for. Anything else raises `refusal`.
+    """
+
+    def __init__(self, other: Any, kind: type[Machine], refusal: Exception) -> None:
+        own = vars(self)
+        own["_transaction"], own["_refusal"] = other._work, refusal
+        for name, method in shape_of(kind).methods.items():
+            if method.since <= (other.machine_version or 1) and name in vars(other):
+                own[name] = vars(other)[name]
+
+    def __getattr__(self, name: str, value: Any = None) -> NoReturn:
+        self._transaction.waited = self._refusal
+        raise self._refusal
+
+    __setattr__ = __getattr__
 
 
 def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any:

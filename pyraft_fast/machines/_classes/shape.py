@@ -7,7 +7,7 @@ import logging
 import re
 import threading
 import zlib
-from collections import ChainMap, Counter, defaultdict
+from collections import ChainMap, Counter, defaultdict, deque
 from collections.abc import Callable, Hashable, Iterator, Mapping, MutableMapping
 from copy import deepcopy
 from functools import partial
@@ -30,8 +30,9 @@ from pyraft_fast.machines._values.arguments import ArgumentIntake, intake_of, re
 from pyraft_fast.machines._values.codecs import ItemsCodec, MapCodec
 from pyraft_fast.machines._values.constraints import check_of
 from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.models import is_record
 from pyraft_fast.machines._values.rare_codecs import Foreign, factory_of
-from pyraft_fast.machines._values.records import bind
+from pyraft_fast.machines._values.records import bind, is_frozen
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
 from pyraft_fast.machines._values.value_type import ValueType
@@ -452,6 +453,12 @@ def _check_rest(kind: type[Machine], known: set[str]) -> None:
                 f"{kind.__name__}.{name} would not be replicated; to make it part of the state, "
                 f"annotate it, as in {name}: {type(value).__name__}[...]"
             )
+        cls = type(value)
+        if not is_ours and (cls is deque or (is_record(cls) and not is_frozen(cls))):
+            logger.warning(
+                "changes to %s.%s would be lost: annotate it with its type to make it part of the "
+                "state, or with ClassVar if it is a constant", kind.__name__, name,
+            )  # fmt: skip
 
 
 def _check_plain(function: Callable[..., Any], called: str) -> None:

@@ -122,8 +122,11 @@ class CommandRun:
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words)
         value = Context().run(self._call, words)
-        if self.transaction.waited is not None and self.transaction.captured is not None:
-            raise self.transaction.waited  # a bare `except` must not store half a write
+        waited = self.transaction.waited  # an `except` must not store half a write
+        if waited is not None and (
+            self.transaction.captured is not None or type(waited) is TryAgain
+        ):
+            raise waited
         return value
 
     def _call(self, words: Any) -> Any:

@@ -91,7 +91,7 @@ class MachineTransaction:
         self.views: dict[str, list[View]] = {}  # by the title of their table
         self.parts: tuple[StoreView, ...] = ()  # those that the command has used
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
-        self.waited: Any = None  # what `self.wait` has raised, in case the command swallows it
+        self.waited: Any = None  # what `wait` or `other` has raised, in case it is swallowed
         self.feed: Any = None  # the change feed, once it has a reader
         self.assignments: Any = None  # to whole dicts, if the command has made any
         self.overlays: dict[str, Overlay] | None = None  # by title, while the stage runs

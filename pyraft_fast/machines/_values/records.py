@@ -12,7 +12,6 @@ import logging
 from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
-from enum import Enum
 from functools import partial
 from typing import (
     Any,
@@ -201,14 +200,14 @@ def _constants_of(cls: Any) -> tuple[str, ...]:
     return tuple(
         name for name in dir(cls)
         if name[0].islower() and name not in fields
-        and isinstance(getattr(cls, name, cls), str | int | float | Enum | None)
+        and not callable(getattr(cls, name, cls)) and not hasattr(getattr(cls, name), "__get__")
     )  # fmt: skip
 
 
 def _check_constants(names: tuple[str, ...], value: Any) -> None:
     """Raise TypeError if an instance has its own value for one of them."""
     for name in names:
-        if getattr(value, name) != getattr(type(value), name):
+        if getattr(value, name) not in (getattr(type(value), name),):
             raise TypeError(f"{type(value).__name__}.{name} would not be stored: annotate it")
 
 

@@ -6,7 +6,8 @@
 4. One entry switches the version. Further entries move the converted items into place.
 
 The machines of one release may call each other, so they switch together: each waits for the others
-after steps 1 and 3. The exception is one whose `migrate` needs another's new version.
+after steps 1 and 3. One whose `migrate` needs another's new version follows it, after a rehearsal
+of the whole release.
 
 A `migrate` that walks a large table cannot be cut into steps. The machine is then frozen, a forked
 copy runs `migrate`, and the result goes through the log in chunks.
@@ -150,12 +151,12 @@ class MigrationDriver:
             return self._migrate(Migration(lineage, following))
         return self._note(problem="") if entry.problem else None
 
-    def _others(self) -> Iterator[MigrationDriver]:
-        """The drivers of the machines that are to switch together with this one."""
+    def _others(self, are_later: bool = False) -> Iterator[MigrationDriver]:
+        """The drivers of the machines that switch together with this one, or only after it."""
         for other in self._drivers():
             following, problem = other._lineage.next, other._lineage.entry.problem
             is_due = following is not None and other is not self and other.is_shared(following)
-            if is_due and NEEDS_OTHER not in problem:
+            if is_due and (NEEDS_OTHER in problem) == are_later:
                 yield other
 
     def _obstacle(self) -> str:
@@ -252,6 +253,10 @@ class MigrationDriver:
                 yield from _until(lambda: not child.is_running)
                 (fits,) = child.results()
         yield from self._await_others(REHEARSED)
+        if any(self._others(are_later=True)):  # they could not rehearse, and must not fail later
+            with closing(self._fork(self._rehearse_all)) as child:
+                yield from _until(lambda: not child.is_running)
+                [*child.results()]
         nid = self._cluster.host.nid
         name = f"before-{lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self._cluster.folder, name))
@@ -288,6 +293,14 @@ class MigrationDriver:
             return self._executor.dry_run(lambda _: migration.rehearse(), words)
         except MemoryError:
             raise CommandError("it ran out of memory") from None
+
+    def _rehearse_all(self) -> list[Any]:
+        """Migrate every machine, which only a forked copy may do. Raises CommandError."""
+        registry: Any = self._executor.steps  # type: ignore[attr-defined]
+        for lineage in registry.in_order():
+            for words in registry.entries_at_once(lineage) if lineage.next else ():
+                registry.apply(None, words)
+        return []
 
     def _fork(self, function: Callable[[], Iterable[Any]]) -> ForkedJob:
         def detached() -> Iterable[Any]:

@@ -548,14 +548,18 @@ class Lineage:
         if transaction.command.endswith(".migrate") and transaction.store.level >= LEVEL_MIN:
             least = wanted  # or a converter of this machine would convert its cents once more
         if not least <= active <= wanted or active not in self.releases:
-            raise TryAgain(
-                f"'{transaction.command}' {NEEDS_OTHER} {wanted} of "
-                f"{self.name}, which has version {active}"
-            )
+            raise self.other_mismatch(wanted)
         if transaction.is_write:
             self.check_writable(transaction.command)
             self.stamp(self.releases[active])
         return self.releases[active].machine
+
+    def other_mismatch(self, wanted: int) -> TryAgain:
+        """The error for a command that calls a version of this machine which is not in charge."""
+        return TryAgain(
+            f"'{self.transaction.command}' {NEEDS_OTHER} {wanted} of {self.name}, which has "
+            f"version {self.active}"
+        )
 
     def check_writable(self, name: str) -> None:
         """Raise TryAgain while the leader migrates a copy of the state."""

@@ -11,7 +11,7 @@ from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
-from pyraft_fast.errors import CommandError, text_of
+from pyraft_fast.errors import CommandError, TryAgain, text_of
 from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
 from pyraft_fast.machines._classes.timers import Timer, TimerTable, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
@@ -260,6 +260,8 @@ class Migration:
         try:
             if self.release.runs_migrate(self.source):
                 machine.migrate(self.source)
+            if isinstance(self._transaction.waited, TryAgain):  # `migrate` has caught it
+                raise self._transaction.waited
         except (MemoryError, Interrupted, TooManyItems):
             raise
         except BaseException as error:  # SystemExit too

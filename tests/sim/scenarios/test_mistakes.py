@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import sys
 from datetime import timedelta
 from types import SimpleNamespace
@@ -11,7 +12,7 @@ import pytest
 
 from pyraft_fast import Machine, Timers, converts, read, write
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast.errors import CommandError, ReplyError
+from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.worker.waiting import Wait, may_wait
 from tests.sim.cluster import Cluster
@@ -134,8 +135,7 @@ def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
     def died():
         raise CommandError("its process ended early")
 
-    child = SimpleNamespace(is_running=False, results=died, close=list)
-    monkeypatch.setattr(MigrationDriver, "_fork", lambda self, function: child)
+    fork_with(monkeypatch, died)
     monkeypatch.setattr(SnapshotScheduler, "save_copy", None)  # no migration gets that far
     with Cluster(machines=[Shop]) as cluster:
         cluster.client().call("shop.put", "a", "b")
@@ -183,12 +183,47 @@ class NoFees(Fees, name="fees", version=2, earlier=[Fees]):
         self.other(BillsInCents).charge("fee", self.euros * 100)
 
 
-def test_a_migrate_waits_for_the_migration_of_the_machine_that_it_calls(monkeypatch):
+class CarefulFees(Fees, name="fees", version=2, earlier=[Fees]):
+    def migrate(self, version: int) -> None:
+        with contextlib.suppress(RaftException):
+            NoFees.migrate(self, version)
+
+
+def fork_with(monkeypatch, results):
+    """A simulation has no forks."""
+    child = SimpleNamespace(is_running=False, results=results, close=list)
+    monkeypatch.setattr(MigrationDriver, "_fork", lambda self, function: child)
+
+
+def test_an_unchanged_machine_cannot_pass_cents_to_the_class_that_takes_euros():
+    class Till(Fees, name="fees"):
+        @write
+        def bill(self, is_careful: bool) -> None:
+            with contextlib.suppress(*[RaftException] * is_careful):
+                self.other(BillsInCents).charge("fee", 900)
+
+        @read
+        def sums(self) -> list[int]:
+            return self.other(BillsInCents).all()
+
+    with Cluster(machines=[Fees, Bills]) as cluster:
+        cluster.client().call("bills.charge", "old", 1)
+        cluster.restart(node := cluster.follower(), machines=[Till, BillsInCents])
+        cluster.wait_ready()
+        for is_careful in (0, 1):
+            error = cluster.client(node).send("fees.bill", is_careful).error
+            assert error.startswith("TRYAGAIN") and "version 2 of bills" in error
+        assert cluster.client(node).call("fees.sums") == [1]
+
+
+@pytest.mark.parametrize("fees", [NoFees, CarefulFees])
+def test_a_migrate_waits_for_the_migration_of_the_machine_that_it_calls(monkeypatch, fees):
+    fork_with(monkeypatch, list)
     monkeypatch.setattr(SnapshotScheduler, "save_copy", lambda it, saved, _: it.want(saved, None))
     with Cluster(1, machines=[Fees, Bills]) as cluster:
         cluster.client().call("fees.touch")
         cluster.client().call("bills.charge", "old", 1)
-        cluster.restart(cluster.leader(), machines=[NoFees, BillsInCents])
+        cluster.restart(cluster.leader(), machines=[fees, BillsInCents])
         cluster.run(5)
         assert cluster.client().call("bills.all") == [100, 700]
 

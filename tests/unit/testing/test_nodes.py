@@ -180,6 +180,14 @@ def test_a_condition_times_out_on_the_cluster_clock(cluster: Cluster) -> None:
         cluster.node.until(Desk, lambda desk: desk.notes).get()
 
 
+def test_a_condition_cannot_be_a_coroutine(cluster: Cluster) -> None:
+    async def has_notes(desk):
+        return desk.notes
+
+    with pytest.raises(TypeError, match="plain function"):
+        cluster.node.until(Desk, has_notes)
+
+
 def test_coroutines_wait_for_one_another(cluster: Cluster) -> None:
     node = cluster.node
 

@@ -1,7 +1,9 @@
 """A value or key that would not come back as the program wrote it is refused."""
 
-from dataclasses import dataclass
+from collections import deque
+from dataclasses import dataclass, make_dataclass
 from datetime import date, datetime, timezone
+from decimal import Decimal
 from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
@@ -62,6 +64,21 @@ def test_an_attribute_without_an_annotation_is_not_dropped_in_silence() -> None:
     run(lambda m: m.t.update(a=Order("pen")))
     with pytest.raises(CommandError, match=r"Order\.state would not be stored: annotate it"):
         run(lambda m: setattr(m.t["a"], "state", "paid"))
+
+
+@pytest.mark.parametrize(("default", "value"), [(Decimal(0), Decimal(1)), ((), (1,)), ([], [1])])
+def test_such_an_attribute_may_have_any_type(default, value) -> None:
+    record = make_dataclass("Record", [("n", int)], namespace={"more": default})
+    run = Bench(machine({"t": dict[str, record]}))
+    run(lambda m: m.t.update(a=record(1)))
+    with pytest.raises(CommandError, match=r"Record\.more would not be stored"):
+        run(lambda m: setattr(m.t["a"], "more", value))
+
+
+@pytest.mark.parametrize("value", [deque(), Order("pen")])
+def test_a_machines_mutable_attribute_without_an_annotation_is_reported(value, caplog) -> None:
+    Bench(machine({}, {"recent": value}))
+    assert "recent would be lost: annotate it" in caplog.text
 
 
 class Account(Struct):

@@ -147,7 +147,9 @@ def test_a_caller_gets_its_own_meaning_or_is_refused() -> None:
 
 def test_other_machines_reach_only_the_class_in_charge() -> None:
     run = Bench(machine({}), Second, before=filled())
-    assert run(lambda m: m.other(Second)).__class__ is First
+    assert run(lambda m: m.other(First)).__class__ is First
+    with pytest.raises(TryAgain, match="calls version 2 of seats, which has version 1"):
+        run(lambda m: m.other(Second).seats)
     for words in run.versions.entries_at_once(run.versions.lineages["seats"]):
         run.versions.apply(run.node, words)
     assert run(lambda m: m.other(Second)).__class__ is Second
