@@ -9,7 +9,7 @@ cdef class ClusterClock:
     cdef public bint follows_wall, is_sure
     cdef object _system, _read_steady_ms, _cluster, _path
     cdef BaseState _source
-    cdef long long _now_ms, _noted
+    cdef long long _now_ms, _seen_ms, _noted
 
-    @cython.locals(steady=cython.longlong, now=cython.longlong)
+    @cython.locals(steady=cython.longlong, now=cython.longlong, seen_ms=cython.longlong)
     cpdef long long now(self)

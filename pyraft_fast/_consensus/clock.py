@@ -25,6 +25,7 @@ class TimeSource(Protocol):
     """The source of the latest cluster time seen, which is the Raft core."""
 
     clock_ms: int
+    is_leader: bool
 
 
 class ClusterClock:
@@ -40,6 +41,7 @@ class ClusterClock:
         self._read_steady_ms = system.steady_ms
         self.steady_ms = system.steady_ms()
         self._now_ms = source.clock_ms  # the cluster time at `steady_ms`
+        self._seen_ms = source.clock_ms
         self.follows_wall = False
         noted = self._read()
         self.is_sure = noted is not None
@@ -51,8 +53,13 @@ class ClusterClock:
         """The cluster time, after catching up with any later time that peers have sent."""
         steady = self._read_steady_ms()
         now = self._now_ms + steady - self.steady_ms
-        if self._source.clock_ms > now:
-            now = self._source.clock_ms
+        seen_ms = self._source.clock_ms
+        # A machine that booted before the leader's is ahead by that much. Its shift would agree
+        # with nobody's, and the downtime would go uncounted.
+        is_told = not self.is_sure and seen_ms != self._seen_ms and not self._source.is_leader
+        if seen_ms > now or is_told:
+            now = seen_ms
+        self._seen_ms = seen_ms
         self.steady_ms, self._now_ms = steady, now
         return self._system.wall_ms() if self.follows_wall else now
 

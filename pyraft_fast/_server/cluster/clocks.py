@@ -82,6 +82,8 @@ class Clocks:
         if not serves:
             self.is_settled = False
         elif self._follows_wall or not leads:
+            if not self._is_sure:  # the leader may be waiting for this node's shift
+                self._link.ask_status(self.update_status)
             self._settle(0)
         elif began or not self.is_settled:
             self._since = self._loop.time()
@@ -106,7 +108,9 @@ class Clocks:
         """Read the clock from a status of consensus. Called about every second."""
         if "clock_ms" not in status:
             return
-        self.shift_ms = status["clock_shift_ms"]
+        before, self.shift_ms = self.shift_ms, status["clock_shift_ms"]
+        if before is not None and abs(self.shift_ms - before) > MOVED_MS:
+            self._versions.announce()
         self._steady_to_log_ms = status["clock_ms"] - status["steady_ms"]
         self._is_sure = status["clock_is_sure"]
         if not self._follows_wall:

@@ -124,3 +124,22 @@ def test_a_node_that_starts_without_a_leader_refuses_data_but_can_be_inspected(
     read, ping = (cluster.client(node).send(*words) for words in (("get", "key"), ("ping",)))
     assert ping.result() == "PONG" and ping.seconds == pytest.approx(0.8, abs=0.06)
     assert read.error.startswith("CLUSTERDOWN") and read.seconds == pytest.approx(1.6, abs=0.06)
+
+
+@pytest.mark.parametrize("lead_seconds", sample(1, [5, 5.3, 5.6]))
+def test_downtime_counts_after_machines_have_booted_one_by_one(
+    cluster: Cluster, lead_seconds: float
+) -> None:
+    last, (early, late) = cluster.leader(), cluster.followers()
+    cluster.client().call("set", "key", "value", "ex", 15)
+    cluster.run(1)
+    cluster.kill(early)
+    cluster.client(last).call("set", "other", "value")  # so that the later node must lead
+    for node in cluster.nodes:
+        node.lose_power()
+    cluster.run(20)
+    cluster.start(early)
+    cluster.run(lead_seconds)
+    cluster.start(late)
+    cluster.wait_ready(early, late)
+    assert cluster.client(late).call("get", "key") is None

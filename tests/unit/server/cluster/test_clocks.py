@@ -67,7 +67,9 @@ class Leader:
             set_clock=lambda *clock: self.clock.append(clock),
         )
         versions: Any = SimpleNamespace(
-            propose_shift=self.shifts.append, peers=SimpleNamespace(shifts=lambda: self.others)
+            announce=lambda: None,
+            propose_shift=self.shifts.append,
+            peers=SimpleNamespace(shifts=lambda: self.others),
         )
         self.clocks = Clocks(host, self.loop, link, versions, lambda: None)
         self.clocks.voters = len(others) + 1
