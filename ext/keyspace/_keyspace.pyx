@@ -686,7 +686,7 @@ cdef class Keyspace(GrowingDict):
         if is_list and not is_keeping:
             return _ReadOnlyList(value)
         is_reading = tracker.is_read_only and tracker.thread == PyThread_get_thread_ident()
-        if is_reading and not is_fixed(<PyObject*> value):
+        if is_reading and not is_keeping and not is_fixed(<PyObject*> value):  # not inside a write
             return tracker.read_copy(key, value)
         return value
 

@@ -58,6 +58,7 @@ class Shape:
     tail_entries: int = 10
     answer_seconds: float = 1.0
     disk_delay: tuple[float, float] = (0.0002, 0.001)
+    late_seconds: float = 0.02  # that a disk thread's report may take, now and then
     clients: int = 3
     keys: int = 3
     think: float = 0.03

@@ -120,8 +120,8 @@ class SimWork:
     def _tell(self, function: Callable[..., None], *arguments: Any) -> None:
         """Report finished work after a delay, or never if the process dies first."""
         process = self._process
-        rng = process.world.random
-        delay = rng.random() * (0.02 if rng.random() < 0.05 else 0.0001)
+        rng, late_seconds = process.world.random, process.machine.simulation.shape.late_seconds
+        delay = rng.random() * (late_seconds if rng.random() < 0.05 else 0.0001)
         self._told_at = max(self._told_at, process.now() + delay)
         process.at(self._told_at, function, *arguments)
 

@@ -37,7 +37,7 @@ def run(pytester: pytest.Pytester, line: str) -> pytest.RunResult:
         ("run('order')", "order left a different key all in another process: ['"),
         ("run('keys')", "keys added in a different order in another process: "),
         ("mistakes.LIMIT = 20; run('limit')", "key limit in another process: 10 instead of 20"),
-        ("run('put'); run('spoil')", "it reads (flag 'r') and changed 'list', on this node alone"),
+        ("run('put'); run('spoil')", "it reads (flag 'r') and changed 'list': copy the value"),
     ],
 )
 def test_a_mistake_is_named(pytester: pytest.Pytester, line: str, said: str) -> None:
