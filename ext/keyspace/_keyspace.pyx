@@ -686,7 +686,9 @@ cdef class Keyspace(GrowingDict):
         if is_list and not is_keeping:
             return _ReadOnlyList(value)
         is_reading = tracker.is_read_only and tracker.thread == PyThread_get_thread_ident()
-        if is_reading and not is_keeping and not is_fixed(<PyObject*> value):  # not inside a write
+        # Old logs may rely on what a read has changed inside a write, which all nodes run.
+        is_reading = is_reading and tracker.has_plain_lists and not is_keeping
+        if is_reading and not is_fixed(<PyObject*> value):
             return tracker.read_copy(key, value)
         return value
 
