@@ -188,7 +188,8 @@ cdef class UsageHandler:
         value = self._function(node, words)
         try:
             if self._keys_of is None:
-                self._uses.touch(words[1])
+                if len(words) > 1:  # indexes are not checked here
+                    self._uses.touch(words[1])
             else:
                 for key in self._keys_of(words):
                     self._uses.touch(key)

@@ -196,8 +196,7 @@ class Machines:
             if lineage.conflict:
                 raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
         except TryAgain as error:
-            transaction.waited = error
-            raise
+            raise transaction.deferred(error) from None
         other: Any = self._others[id(machine)]
         if (machine.machine_version or 1) < wanted:
             other = EarlierMachine(other, kind, lineage.other_mismatch(wanted))

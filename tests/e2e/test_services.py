@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -126,3 +127,12 @@ def test_ordered_calls_behind_an_uncertain_one_are_not_sent() -> None:
         second.get()
     notes.append("c")
     assert [one.cmd[1] for one in sent] == ["a", "c"]
+
+
+@pytest.mark.parametrize("facts", [lambda: {"mean": 1 / 0}, lambda: {"state": "fine"}])
+def test_facts_that_fail_cost_only_their_numbers(tmp_path: Path, facts: Any) -> None:
+    service, address = Recorder("stats", []), f"127.0.0.1:{free_port()}"
+    service.facts = facts
+    node = make(tmp_path, services=[service], http=address)
+    with node, urllib.request.urlopen(f"http://{address}/metrics", timeout=30) as page:
+        assert b"pyraft_leader_known" in page.read()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import time
 from typing import Any, Final, NamedTuple
@@ -10,7 +11,11 @@ from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import node_status
 from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.tasks.services import Service
 
+logger = logging.getLogger(__name__)
+
+_FAILED: Final[set[str]] = set()  # the services whose failure is in the log
 TICKS: Final = os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 REACHED_MS_MAX: Final = 5000  # since the last contact with a member
@@ -33,6 +38,17 @@ def usage_of(pid: int) -> Usage:
         return Usage(spent / TICKS, int(fields[RSS_AT]) * PAGE_BYTES)
     except (OSError, ValueError, IndexError):
         return Usage(0.0, 0)
+
+
+def _facts_of(service: Service) -> dict[str, float]:
+    """A service's numbers, or none. All nodes have the same data, so all would fail alike."""
+    try:
+        return {name: value + 0 for name, value in service.facts().items()}
+    except Exception as error:
+        if service.name not in _FAILED:
+            _FAILED.add(service.name)
+            logger.warning("service %s has no facts: %r", service.name, error)
+        return {}
 
 
 def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, Any]:
@@ -58,7 +74,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         snapshot_bytes=writer.last_bytes,
         snapshot_took_seconds=writer.last_seconds,
         snapshot_failures=writer.failures,
-        services={service.name: dict(service.facts()) for service in settings.services},
+        services={service.name: _facts_of(service) for service in settings.services},
         recent=list(shard.events.recent),
         time=time.time(),
         **_disk(settings.folder),

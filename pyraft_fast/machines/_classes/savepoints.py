@@ -142,8 +142,7 @@ class EarlierMachine:
                 own[name] = vars(other)[name]
 
     def __getattr__(self, name: str, value: Any = None) -> NoReturn:
-        self._transaction.waited = self._refusal
-        raise self._refusal
+        raise self._transaction.deferred(self._refusal)
 
     __setattr__ = __getattr__
 

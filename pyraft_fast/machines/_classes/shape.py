@@ -367,10 +367,15 @@ def _table_class(
 
 
 def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
-    """Those of a class and its bases, except the bases of another version, and theirs."""
-    version = kind.machine_version
-    others = [base for base in kind.__mro__[1:] if getattr(base, "machine_version", 0) != version]
-    earlier = {cls for base in others if issubclass(base, Machine) for cls in base.__mro__}
+    """Those of a class and its bases, except the bases of another version, and theirs.
+
+    A base with another name and no version is a mixin.
+    """
+    version, earlier = kind.machine_version, set[type]()
+    for base in kind.__mro__[1:]:
+        stated = getattr(base, "machine_version", version)
+        if stated != version and (stated or getattr(base, "machine_name", "") == kind.machine_name):
+            earlier.update(base.__mro__)
     own = [cls for cls in kind.__mro__ if cls not in earlier] if version > 1 else [kind]
     for name, member in ChainMap(*map(dict, map(vars, own))).items():
         if isinstance(member, partial) and member.func is Converter:

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, TryAgain
@@ -91,7 +92,7 @@ class MachineTransaction:
         self.views: dict[str, list[View]] = {}  # by the title of their table
         self.parts: tuple[StoreView, ...] = ()  # those that the command has used
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
-        self.waited: Any = None  # what `wait` or `other` has raised, in case it is swallowed
+        self.waited: Any = None  # what `wait` or `deferred` has raised, in case it is swallowed
         self.feed: Any = None  # the change feed, once it has a reader
         self.assignments: Any = None  # to whole dicts, if the command has made any
         self.overlays: dict[str, Overlay] | None = None  # by title, while the stage runs
@@ -197,6 +198,12 @@ class MachineTransaction:
         if overlay is None:
             overlay = overlays[title] = Overlay(self.databases.enter(title))
         return overlay
+
+    def deferred(self, error: Exception) -> Exception:
+        """Note a TryAgain, so that an `except` cannot take an unreadable item for a missing one."""
+        if type(error) is TryAgain and self.level >= LEVEL_MIN:
+            self.waited = error
+        return error
 
     def may_change(self) -> bool:
         """False in a read, and in a thread that may outlive its write and meet another one."""
@@ -345,7 +352,7 @@ class StoreView:
         try:
             value = form.fetch(stored, notes)
         except msgspec.ValidationError as error:
-            raise self.unreadable(name, error) from None
+            raise self.transaction.deferred(self.unreadable(name, error)) from None
         if self.overlay is None:
             if notes.lacks_generated and self.is_incomplete and form.has_generated:
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
@@ -373,9 +380,9 @@ class StoreView:
         """Raise TryAgain for an item to which each node would add another generated default."""
         if self.transaction.walk_max:  # the leader fills in the defaults before it migrates a copy
             raise TooManyItems
-        raise TryAgain(
-            f"'{self.transaction.command}' was not executed: {item} is still waiting for the "
-            "default of a new field"
+        why = f"{item} is still waiting for the default of a new field"
+        raise self.transaction.deferred(
+            TryAgain(f"'{self.transaction.command}' was not executed: {why}")
         )
 
     def assign(self, name: str, value: Any) -> None:
@@ -416,10 +423,11 @@ class StoreView:
         if not self.transaction.may_change():
             raise self.transaction.refuse(f"{self.title}[{name!r}]")
         if self.retyped and self.overlay is not None and self.retyped & {name, self.title}:
-            raise TryAgain(
+            error = TryAgain(
                 f"'{self.transaction.command}' was not executed: this release has another type "
                 f"for {self.title}[{name!r}], which it can store once all nodes run it"
             )
+            raise self.transaction.deferred(error)
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
 

@@ -106,7 +106,8 @@ class View:
             self.start()
             is_large = len(table.data) > READ_ITEMS_MAX
             if is_large and not table.transaction.is_write and table.store.background_jobs.wake:
-                raise TryAgain(f"this node is still indexing {table.title}")
+                error = TryAgain(f"this node is still indexing {table.title}")
+                raise table.transaction.deferred(error)
             while self._step():
                 continue
             self.update(() if overlay is None else overlay.indexed)

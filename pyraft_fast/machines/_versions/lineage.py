@@ -115,6 +115,13 @@ class Release:
         """
         return self.has_migrate and not 0 < self._migrate_version <= source
 
+    @property
+    def repeats_migrate(self) -> bool:
+        """Whether it runs a general `migrate` that an earlier version has run too."""
+        kind = self.shape.kind
+        before = [cls.migrate for cls in kind.machine_earlier if cls.machine_version > 1]
+        return self.has_migrate and not self._migrate_version and kind.migrate in before
+
     @cached_property
     def schema(self) -> Schema:
         """The types that this class stores."""

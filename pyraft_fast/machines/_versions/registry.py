@@ -116,6 +116,12 @@ class Registry(MachineVersions):
             for name, lineage in self.lineages.items()
             if lineage.newest.version == 1 and "migrate" in vars(lineage.newest.shape.kind)
         ]
+        found += [
+            f"{name} inherits `migrate` through a mixin, so it runs again for version "
+            f"{lineage.newest.version}; if it must not, override it"
+            for name, lineage in self.lineages.items()
+            if lineage.next and lineage.newest.repeats_migrate
+        ]
         return found + [
             f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
             "assign it in a write or in `migrate`"

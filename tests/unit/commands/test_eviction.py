@@ -123,6 +123,8 @@ def test_uses_never_change_what_a_command_answers() -> None:
     assert UsageHandler(answer, uses, None)(None, ["get", "a"]) == 2
     assert uses.worth("a") == 9
     assert UsageHandler(answer, uses, None)(None, ["get", []]) == 2
+    for _ in range(1000):  # what lies behind the only word is no key
+        assert UsageHandler(lambda *_: 2, uses, None)(None, ["queue.waiting"]) == 2
     assert UsageHandler(answer, uses, lambda words: words[9])(None, ["get"]) == 1
 
 

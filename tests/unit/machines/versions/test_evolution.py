@@ -504,6 +504,7 @@ SECOND = "class Desk({}Desk, version=2, earlier=[First]):\n"
     [
         SECOND.format("") + f'    @staticmethod\n    @converts("opened")\n{CENTS}',
         f"class Mixin:\n{CONVERTER}{SECOND.format('Mixin, ')}    pass",
+        f"class Base(Machine):\n{CONVERTER}{SECOND.format('Base, ')}    pass",
         f"{SECOND.format('')}{CONVERTER}{SECOND.format('')}    pass",
     ],
 )
@@ -512,6 +513,30 @@ def test_a_converter_runs_once_wherever_it_is_declared(cluster: Cluster, source:
     assert deployed(cluster, source) == SHOWN.replace("7", "700")
     third = "class Desk(Desk, version=3, earlier=[Desk]): pass"
     assert deployed(cluster, source + third) == SHOWN.replace("7", "700")
+
+
+def test_a_mixins_migrate_that_would_run_again_is_reported() -> None:
+    general = type("General", (), {"migrate": lambda self, version: None})
+    first = machine({"n": int}, {"n": 1})
+    second = type("M", (general, first), {}, version=2, earlier=[first])
+    third = type("M", (second,), {}, version=3, earlier=[second])
+    before = Bench(first).migrate()
+    assert not Bench(second, before=before).versions.warnings()
+    assert "runs again for version 3" in Bench(third, before=before).versions.warnings()[0]
+
+
+def test_a_write_cannot_take_an_unreadable_item_for_a_missing_one() -> None:
+    def deposit(self) -> None:
+        try:
+            self.t["a"] += 5
+        except Exception:
+            self.t["a"] = 5
+
+    narrow = machine({"t": dict[str, int]}, {"deposit": write(deposit)})
+    wide = Bench(machine({"t": dict[str, int | None]}), before=Bench(narrow).migrate()).migrate()
+    wide(lambda m: m.t.update(a=None))
+    with pytest.raises(TryAgain, match="only another release"):
+        Bench(narrow, before=wide).migrate().command("m.deposit")
 
 
 def test_a_converter_must_name_its_field() -> None:

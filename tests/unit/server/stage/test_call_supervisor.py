@@ -102,7 +102,8 @@ def test_a_node_that_cannot_interrupt_a_write_says_that_it_hangs(node):
 
 
 def test_calls_in_a_child_build_on_each_other_and_survive_one_that_crashes(node):
-    suspect(node)
+    node.settings.write_seconds_max = 30  # this is not about limits, and a fork can be slow
+    suspect(node, ran_ms=900)  # a quick suspect may be let back into this process
     with node.client() as client:
         words = "a", "a expire", "b raise", "c crash", "a"
         one, two, raised, crashed, last = client.ask(*(f"photos.add {one}" for one in words))
