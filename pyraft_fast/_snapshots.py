@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import random
 import subprocess
@@ -27,6 +28,8 @@ from pyraft_fast.errors import CommandError, ConfigError, StorageError
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._machines import Machines
+
+logger = logging.getLogger(__name__)
 
 M = TypeVar("M", bound=Machine)
 PROGRESS_ITEMS: Final = 4096
@@ -114,6 +117,11 @@ def read_copy(
             if not is_converting(store):  # the level rises only after that
                 store.agree(store.agreement._replace(level=level))
             versions.apply(None, words)
+            if words[3] == "filled" and words[5]:
+                logger.warning(
+                    "the data lack a new field of %s.%s, so this copy has made up its defaults; "
+                    "the cluster will store others", lineage.name, words[4],
+                )  # fmt: skip
     for kind in kinds:
         _seal(machines.find(kind))
     return _reading(machines.find(machine))

@@ -225,6 +225,8 @@ class Machines:
             has_conflict = lineage.conflict and lineage.version >= release.version
             if lineage.active != release.version or has_conflict or is_converting:
                 raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
+            if patience is None and release.awaits_defaults():
+                raise TryAgain(f"{lineage.name} is still waiting for the default of a new field")
             return lineage.stamp(release)
 
         run = CommandRun(

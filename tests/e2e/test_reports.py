@@ -8,11 +8,12 @@ import json
 import subprocess
 import sys
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Annotated
 from urllib.request import urlopen
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -147,6 +148,13 @@ def test_another_release_reads_a_snapshot(client):
         assert desk.tickets[1] == NextTicket("b")
     with pytest.raises(ConfigError, match="no machine 'absent'; they have desk"):
         client.snapshot(Absent)
+
+
+def test_a_snapshot_says_when_it_makes_up_defaults(client, caplog):
+    ticket = make_dataclass("T", [("tenant", str), ("id", UUID, field(default_factory=uuid4))])
+    body = {"__annotations__": {"tickets": dict[int, ticket]}, "size": vars(NextDesk)["size"]}
+    with client.snapshot(type("Desk", (Machine,), body)):
+        assert "desk.tickets, so this copy has made up its defaults" in caplog.text
 
 
 def test_a_snapshot_in_a_coroutine(node):

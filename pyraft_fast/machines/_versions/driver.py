@@ -50,7 +50,7 @@ LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
 SWITCH_ITEMS: Final = 100  # that are left for the switch to convert
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
-REHEARSED, PREPARED = 1, 2  # how far a migration has come
+REHEARSED, CONVERTED, PREPARED = 1, 2, 3  # how far a migration has come
 FAILED: Final = "its migration failed: "
 
 
@@ -64,7 +64,7 @@ class MigrationDriver:
         self._lineage, self._executor = lineage, executor
         self._cluster = cluster
         self._drivers = drivers
-        self._step = 0  # REHEARSED or PREPARED, during a migration
+        self._step = 0  # such as REHEARSED, during a migration
         self._job: Job | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
@@ -247,7 +247,8 @@ class MigrationDriver:
         lineage, release, is_small = self._lineage, migration.release, migration.is_small
         self.progress = f"rehearsing version {release.version}"
         is_safe = is_small and ENDED_EARLY not in lineage.entry.problem  # which outlasts restarts
-        fits = self._rehearse_here(Migration(lineage, release)) if is_safe else NotImplemented
+        rehearse = Migration(lineage, release).rehearse
+        fits = self._guarded(release, rehearse) if is_safe else NotImplemented
         if fits is NotImplemented:
             with closing(self._fork(lambda: [migration.rehearse()])) as child:
                 yield from _until(lambda: not child.is_running)
@@ -272,6 +273,9 @@ class MigrationDriver:
                     stack.callback(converter.close)
                 convert = partial(self._convert_ahead, migration) if not is_small else tuple
                 yield from convert()
+                yield from self._await_others(CONVERTED, convert)
+                if any(self._others()):  # writes since the rehearsal may make this switch fail
+                    self._guarded(release, partial(migration.try_switch, is_small))
                 yield from self._await_others(PREPARED, convert)
                 lineage.migration = migration
                 stack.callback(setattr, lineage, "migration", None)
@@ -286,11 +290,11 @@ class MigrationDriver:
             f"{lineage.name} has version {release.version} now; the snapshot from before is {path}"
         )
 
-    def _rehearse_here(self, migration: Migration) -> Any:
+    def _guarded(self, release: Release, rehearse: Callable[[], Any]) -> Any:
         """Rehearse under the guards of a write. NotImplemented if that has cost another node."""
-        words = [f"{self._lineage.name}.migrate", migration.release.code]
+        words = [f"{self._lineage.name}.migrate", release.code]
         try:
-            return self._executor.dry_run(lambda _: migration.rehearse(), words)
+            return self._executor.dry_run(lambda _: rehearse(), words)
         except MemoryError:
             raise CommandError("it ran out of memory") from None
 

@@ -22,6 +22,7 @@ from pyraft_fast.machines._classes.timers import commands_in
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._values.traits import holds_secret
+from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.evolution import Evolution
@@ -107,6 +108,19 @@ class Release:
     def part_of(self, field: str) -> StoreView:
         """Where a field is stored."""
         return self.tables.get(field, self.machine._fields)
+
+    def awaits_defaults(self) -> bool:
+        """Whether a value lacks a generated default, which each reader would make up anew."""
+        notes = noting()
+        for field in self.with_generated:
+            view = self.part_of(field)
+            names = reversed(dict.keys(view.data)) if field in self.tables else [field]
+            for name in names if view.is_incomplete else ():  # the last ones are filled last
+                if (stored := get_untracked(view.data, name)) is not None:
+                    view.form_of(name).fetch(stored, notes)
+                if notes.lacks_generated:
+                    return True
+        return False
 
     def runs_migrate(self, source: int) -> bool:
         """Whether `migrate` is due for a state of version `source`.

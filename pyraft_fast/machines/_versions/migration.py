@@ -313,6 +313,15 @@ class Migration:
                     f"or {converting}"
                 )
 
+    def try_switch(self, is_all: bool) -> None:
+        """Like `compute`, without any change. Raises TryAgain if the state has outgrown that."""
+        for converter in self.conversions.values():
+            converter.begin_switch()
+        try:
+            self.run(0 if is_all else 2 * ITEMS_MAX, commits=False)
+        except TooManyItems:
+            raise TryAgain from None
+
     def compute(self, items_max: int) -> dict[str, Any]:
         """`run` on the stage. Returns the converted values that were not sent yet, by table."""
         for converter in self.conversions.values():

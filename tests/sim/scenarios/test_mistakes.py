@@ -228,7 +228,13 @@ def test_a_migrate_waits_for_the_migration_of_the_machine_that_it_calls(monkeypa
         assert cluster.client().call("bills.all") == [100, 700]
 
 
-def test_the_machines_of_a_release_switch_together_or_not_at_all(monkeypatch):
+@pytest.mark.parametrize("is_late", [False, True])
+def test_the_machines_of_a_release_switch_together_or_not_at_all(monkeypatch, is_late):
+    """With `is_late`, the value that cannot be converted is written after the rehearsal."""
+
+    def slow_save(self, path, waits):
+        yield 1
+
     class Till(Fees, name="fees"):
         @write
         def bill(self, euros: int) -> None:
@@ -248,10 +254,12 @@ def test_the_machines_of_a_release_switch_together_or_not_at_all(monkeypatch):
     def versions():
         return [one.version for one in node.host.machines.versions.lineages.values()][:2]
 
-    monkeypatch.setattr(SnapshotScheduler, "save_copy", lambda it, saved, _: it.want(saved, None))
+    monkeypatch.setattr(MigrationDriver, "_save", slow_save)
     with Cluster(1, machines=[Bills, Till]) as cluster:
-        cluster.client().call("fees.bill", 0)
+        cluster.client().call("fees.bill", int(is_late))
         cluster.restart(node := cluster.leader(), machines=[BillsInCents, NewTill])
+        cluster.wait_ready()
+        cluster.client().call("fees.bill", 0)
         cluster.run(5)
         assert versions() == [1, 1]
         assert (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from hypothesis import settings
 
 from pyraft_fast.testing import Cluster, fuzz
 from tests.support.manual import blocks
@@ -30,7 +31,11 @@ def test_an_example_does_what_the_page_says(
     pytester.makeconftest("from pyraft_fast.testing.plugin import cluster")
     pytester.makepyfile(orders=ORDERS, billing=BILLING, test_page=text)
     pytester.syspathinsert()
-    result = pytester.runpytest_inprocess("-p", "no:cacheprovider")
+    settings.load_profile("fixed")  # random examples may miss the page's bug
+    try:
+        result = pytester.runpytest_inprocess("-p", "no:cacheprovider")
+    finally:
+        settings.load_profile("ours")
     result.assert_outcomes(failed=bool(printed), passed=not printed)
     for line in filter(None, printed.splitlines()):
         assert line in result.stdout.str()

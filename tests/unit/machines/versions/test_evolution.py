@@ -6,8 +6,9 @@ import json
 import re
 from collections.abc import Iterator
 from copy import deepcopy
-from dataclasses import dataclass, make_dataclass, replace
+from dataclasses import dataclass, field, make_dataclass, replace
 from typing import Annotated, Any, NamedTuple
+from uuid import UUID, uuid4
 
 import pytest
 from msgspec.msgpack import decode
@@ -543,3 +544,16 @@ def test_a_converter_must_name_its_field() -> None:
     source = SECOND.format("") + CONVERTER.replace('("opened")', "")
     with pytest.raises(ConfigError, match="names no field"):
         shape_of(desk(f"from pyraft_fast import converts\n{PROGRAM}First = Desk\n{source}"))
+
+
+def test_the_feed_waits_for_generated_defaults_and_makes_none_up() -> None:
+    added = "id", UUID, field(default_factory=uuid4)
+    old, new = (make_dataclass("R", [("a", int), *more]) for more in ([], [added]))
+    first = Bench(machine({"t": dict[str, old]})).migrate()
+    first(lambda m: m.t.update(a=old(1)))
+    second = Bench(kind := machine({"t": dict[str, new]}), before=first)
+    look = second.node.machines.reading(kind, lambda m: "started")
+    with pytest.raises(TryAgain, match="waiting for the default"):
+        look()
+    second.migrate()
+    assert look() == "started"
