@@ -24,7 +24,9 @@ def write(simulation: Simulation, rng: Random) -> None:
     if machine is not None and machine.serving is not None and simulation.clients.asking:
         words = ("set", f"ends{rng.randrange(50)}", "x", "px", "5000")
         machine.serving.soon(simulation.clients._aside, machine, words)
-    simulation.world.harness.after(0.005, write, simulation, rng)
+    # With one entry per message, a new node would never catch up with these writes.
+    if simulation.world.now < simulation.shape.fault_seconds + 2:
+        simulation.world.harness.after(0.005, write, simulation, rng)
 
 
 def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.MonkeyPatch) -> None:
