@@ -11,7 +11,6 @@ from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import node_status
 from pyraft_fast._server.process.service import NodeService
-from pyraft_fast._server.tasks.services import Service
 
 logger = logging.getLogger(__name__)
 
@@ -40,7 +39,7 @@ def usage_of(pid: int) -> Usage:
         return Usage(0.0, 0)
 
 
-def _facts_of(service: Service) -> dict[str, float]:
+def _facts_of(service: Any) -> dict[str, float]:
     """A service's numbers, or none. All nodes have the same data, so all would fail alike."""
     try:
         return {name: value + 0 for name, value in service.facts().items()}
