@@ -8,6 +8,7 @@ import sys
 import threading
 from collections import Counter, defaultdict, deque
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -213,6 +214,15 @@ def test_a_field_cannot_be_set_behind_the_machines_back(name: str, through: str)
         with pytest.raises(CommandError, match=f"write self.{name} = "):
             cluster[Shop].reset()
         assert cluster[Shop].add("b") == ["a", "b", "a", "b"]
+
+
+def test_common_slips_with_fields_get_advice() -> None:
+    run = Bench(machine({"n": int, "t": dict[str, int]}, {"n": 1}))
+    run(lambda m: m.t.update(a=1))
+    with pytest.raises(AttributeError, match="assign another value"):
+        run(lambda m: delattr(m, "n"))
+    with pytest.raises(TypeError, match="total_seconds"):
+        run(lambda m: m.t.expire("a", timedelta(seconds=1)))
 
 
 def test_a_machine_cannot_be_copied_or_set_up_in_init() -> None:
