@@ -39,7 +39,6 @@ LONGEST: Final = (
 PROCESS_TESTS: Final = f"{ROOT}/tests/e2e/"
 
 # Normal runs repeat the same few examples. The long run tries more, and different ones.
-settings.register_profile("fixed", derandomize=True, max_examples=20, deadline=None)
 settings.register_profile(
     "ours", derandomize=not IS_LONG, max_examples=100 if IS_LONG else 20, deadline=None
 )

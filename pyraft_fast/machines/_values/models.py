@@ -84,9 +84,7 @@ def fields_of(cls: Any) -> dict[str, Any]:
 
 def default_of(info: Any, fields: dict[str, Any]) -> Any:
     """A new default value for a field, which may depend on the `fields` before it."""
-    if getattr(info, "default_factory_takes_validated_data", False):
-        return info.default_factory(fields)
-    return info.get_default(call_default_factory=True)
+    return info.get_default(call_default_factory=True, validated_data=fields)
 
 
 def without_enum(value: Any) -> Any:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import settings
 
 from pyraft_fast.testing import Cluster, fuzz
 from tests.support.manual import blocks
@@ -31,11 +30,7 @@ def test_an_example_does_what_the_page_says(
     pytester.makeconftest("from pyraft_fast.testing.plugin import cluster")
     pytester.makepyfile(orders=ORDERS, billing=BILLING, test_page=text)
     pytester.syspathinsert()
-    settings.load_profile("fixed")  # random examples may miss the page's bug
-    try:
-        result = pytester.runpytest_inprocess("-p", "no:cacheprovider")
-    finally:
-        settings.load_profile("ours")
+    result = pytester.runpytest_inprocess("-p", "no:cacheprovider")
     result.assert_outcomes(failed=bool(printed), passed=not printed)
     for line in filter(None, printed.splitlines()):
         assert line in result.stdout.str()
