@@ -42,7 +42,8 @@ def test_histories_are_linearizable_while_slots_move():
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_broken_move_is_noticed(bug, monkeypatch):
     monkeypatch.setattr(*BUGS[bug])
-    rules = r"linearizable|one owner|left behind|every move ends|as a whole|a client may see|alarm"
+    rules = r"linearizable|one owner|left behind|every move ends|as a whole|a client may see"
+    rules += "|a move raises no alarm"
     with pytest.raises(Broken, match=rules):
         for seed in range(30):
             simulate(seed)

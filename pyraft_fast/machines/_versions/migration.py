@@ -61,10 +61,12 @@ def _checked(
         return step if is_replayed else step._replace(function=keeping_names(step, form))
 
     def convert(old: Timer) -> Timer:
-        before = deepcopy(old)
+        found = release.timer_losses(old.command, stored)
+        before = deepcopy(old) if found else None  # the converter may change it in place
         new = step.function(old)
-        for loss in release.timer_losses(old.command, stored) if new is old == before else ():
-            raise CommandError(f"{loss}; change its arguments, or return a copy if they are right")
+        if found and new is old and new == before:
+            advice = "change its arguments, or return a copy if they are right"
+            raise CommandError(f"{found[0]}; {advice}")
         return table.checked(new)
 
     return step._replace(function=wraps(step.function)(convert))
