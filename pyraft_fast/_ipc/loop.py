@@ -7,6 +7,7 @@ import concurrent.futures.thread  # noqa: F401  # too late once a program's main
 import signal
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from pyraft_fast._ipc.os_threads import start_thread
@@ -43,6 +44,13 @@ async def value_of(future: Future, caller: Future | None = None) -> Any:
     return future.value
 
 
+def run_until_stopped(loop: asyncio.AbstractEventLoop) -> None:
+    """Like `run_forever`, but `sys.exit` in a task ends only that one and those that await it."""
+    while True:
+        with suppress(SystemExit, KeyboardInterrupt):
+            return loop.run_forever()
+
+
 class LoopThread:
     """Runs a new event loop in a thread of its own."""
 
@@ -55,7 +63,7 @@ class LoopThread:
         # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
         loop = self.loop
-        loop.run_forever()
+        run_until_stopped(loop)
         for task in asyncio.all_tasks(loop):
             task.cancel()
         while asyncio.all_tasks(loop):

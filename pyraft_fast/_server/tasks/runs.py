@@ -8,9 +8,11 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
+import signal
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
+from traceback import walk_tb
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._ipc.loop import soon
@@ -63,6 +65,13 @@ def _log_failure(title: str, seconds: float) -> None:
     logger.exception("leader task %s failed; restarting it in %.0f s", title, seconds)
 
 
+def _ends_program(error: SystemExit) -> bool:
+    """Whether the exit reports success, or comes from a signal handler that ran inside a task."""
+    handlers = [getattr(signal.getsignal(one), "__code__", None) for one in signal.valid_signals()]
+    is_signal = any(frame.f_code in handlers for frame, _ in walk_tb(error.__traceback__))
+    return threading.current_thread() is threading.main_thread() and (is_signal or not error.code)
+
+
 class LoopRun:
     """A coroutine function in an event loop. `on_done` is called when it has ended."""
 
@@ -111,8 +120,7 @@ class LoopRun:
                     raise
                 _log_failure(self.title, seconds)
             except (Exception, SystemExit) as error:
-                is_main = threading.current_thread() is threading.main_thread()
-                if is_main and isinstance(error, SystemExit):  # elsewhere it ends only the loop
+                if isinstance(error, SystemExit) and _ends_program(error):
                     raise
                 _log_failure(self.title, seconds)
             await asyncio.sleep(seconds)

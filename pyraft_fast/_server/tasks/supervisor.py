@@ -18,6 +18,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
+from pyraft_fast._ipc.loop import run_until_stopped
 from pyraft_fast._ipc.os_threads import start_apart
 from pyraft_fast._platform import steady_seconds
 from pyraft_fast._server.tasks.lease import TaskLock
@@ -188,7 +189,7 @@ class TaskSupervisor:
 
         def run() -> None:
             asyncio.set_event_loop(loop)
-            loop.run_forever()
+            run_until_stopped(loop)
             loop.close()
 
         name = f"pyraft-tasks-loop-{self._node.nid}"

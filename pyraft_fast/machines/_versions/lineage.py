@@ -38,6 +38,7 @@ from pyraft_fast.machines._versions.schema import (
     losses,
     record_fields,
     relabelings,
+    replacements,
     reuses,
     schema_of,
     withdrawn,
@@ -188,7 +189,9 @@ class Release:
     def timer_losses(self, command: str, stored: catalog.CatalogEntry) -> list[str]:
         """Why this class would misread the arguments of the timers that wait for a write."""
         old, new = stored.calls.get(command, {}), self.calls.get(command, {})
-        return relabelings(f"a timer for {command}", old, new)
+        where = f"a timer for {command}"
+        found = relabelings(where, old, new)
+        return found if self.version == stored.version else found + replacements(where, old, new)
 
     def evolution(self, field: str, stored: catalog.CatalogEntry) -> Evolution:
         """How this class has changed a field that an entry describes, or has removed."""

@@ -30,6 +30,7 @@ Schema = dict[str, Type]  # by field of the machine
 # What the names in a program stand for in the data, by path and name: {"[].state": {"PAID": "2"}}.
 Labels = dict[str, dict[str, str]]
 KEY_FIELDS: Final = "the list of fields"
+FIELD: Final = "the field "  # starts the label of a field in an argument
 TABLE: Final = "table"
 OPTIONAL: Final = "?"  # ends the name of a field that has a default
 
@@ -151,6 +152,19 @@ def relabelings(where: str, old: Labels, new: Labels) -> list[str]:
     ]
 
 
+def replacements(where: str, old: Labels, new: Labels) -> list[str]:
+    """The records in arguments that have lost one field and gained another, as euros for cents."""
+    found = []
+    for path in old.keys() & new.keys():
+        before, after = (
+            {name for name in one[path] if name.startswith(FIELD)} for one in (old, new)
+        )
+        if before - after and after - before:
+            gone, came = min(before - after), min(after - before)
+            found.append(f"{where}{path} has {gone}, but its class has {came} instead")
+    return sorted(found)
+
+
 def renamings(old: Labels, new: Labels) -> list[str]:
     """The stored data that would get another name, as in "CANCELED to CANCELLED"."""
     return [
@@ -186,7 +200,7 @@ def _readings(codec: Codec) -> dict[str, str]:
     """Labels for the fields of a record, or for how 24 is read: msgspec may take it for a time."""
     if isinstance(codec, RecordCodec):
         return {
-            f"the field {field.stored_name}": f"number {at}" if codec.is_array else "named"
+            FIELD + field.stored_name: f"number {at}" if codec.is_array else "named"
             for at, (field, _) in enumerate(codec.fields, 1)
         }
     if isinstance(codec, Scalar) and codec.allows(kinds.IntType, kinds.FloatType):

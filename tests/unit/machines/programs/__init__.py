@@ -1,5 +1,5 @@
 """Generated programs, which run on a machine and on plain Python objects.
 
 A program is text: the source of a machine, and a list of steps. `drawing` makes one from a seed,
-`player` runs it both ways, and `known` lists the faults that the drawing avoids.
+`player` runs it both ways, and `shrinking` shortens one that fails.
 """

@@ -103,8 +103,10 @@ class Drawing:
             for step in (self._adding(), *(self._step() for _ in range(5))):
                 if not (self._is_mixed and step[0] != "write" and self._makes_records(repr(step))):
                     yield step
-        if rng.random() < 0.5:
+        if (choice := rng.random()) < 0.5:
             yield "break", self._changed_row()
+        elif choice < 0.8:
+            yield "strand", self._changed_row(), self._statements.fill("R")
 
     def _makes_records(self, text: str) -> bool:
         grown = [one.text for one in (*self._item.walk(), *self._row.walk()) if one.grows]
@@ -116,6 +118,8 @@ class Drawing:
 
     def _step(self) -> Step:
         rng, choice = self._rng, self._rng.random()
+        if choice < 0.06:
+            return "meddle", [self._line(statements.DICTS + statements.ROWS) for _ in range(8)]
         if choice < 0.58:
             return "write", *(self._write() for _ in range(rng.randint(1, 4)))
         if choice < 0.66:
@@ -153,8 +157,10 @@ class Drawing:
         row = self._row
         changes = self._changes._replace(removes=False)
         text = kinds.declaration(replace(row, text="Changed"), changes).replace(kinds.NEW, "")
+        can_default = not changes.requires and row.form not in kinds.KEYED
         line, argument = self._rng.choice([
             ("", ""), ("    renamed: int\n", "renamed=0"), ("    f4: list[str]\n", "f4=[]"),
+            *[("    instead: str = ''\n", "")] * can_default,
         ])  # fmt: skip
         names = ["f0", "f1", "f2", "f3", *["added"] * row.grows]
         get = "row[name]" if row.form in kinds.KEYED else "getattr(row, name)"

@@ -4,20 +4,26 @@
 | --- | --- |
 | `("write", lines, lines, ...)` | runs each list of statements as a write, all in flight at once |
 | `("read", lines)` | runs statements as a read |
+| `("meddle", lines)` | runs statements as a read that tries to change the state |
 | `("put", "key, value")` | passes typed arguments, and gets a typed answer |
 | `("send", "key, value")` | the same, as our client does it over a connection |
 | `("wait", seconds)` | lets time pass |
 | `("restart",)`, `("failover",)` | restarts from a snapshot and from the log; changes the leader |
 | `("release", number)` | deploys release 1 or 2 over the data of the other |
 | `("break", source)` | deploys a `Changed` record that lacks a field, and follows any advice |
+| `("strand", source, row)` | the same, while only a waiting timer holds such a record |
+
+The change feed must add up to the same state.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import takewhile
+from operator import attrgetter
 from typing import Any, Final
 from unittest import mock
 
@@ -27,6 +33,7 @@ from pyraft_fast.errors import CommandError, Duplicate, RaftException
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.programs.kinds import NEW, OLD, PLAIN
+from tests.unit.machines.programs.mirror import Mirror
 from tests.unit.machines.programs.plain import Plain
 from tests.unit.machines.programs.scope import Undo, exactly, extend, load, outcomes
 
@@ -58,6 +65,10 @@ class M(Machine):
         return value
 
     @write
+    def keep(self, key: int, row: Row) -> None:
+        self.rows[key] = row
+
+    @write
     def send(self, entry: tuple[Key, Value]) -> tuple[Key, Value]:
         self.a[entry[0]] = entry[1]
         return entry
@@ -72,6 +83,11 @@ CONVERTER: Final = """
     @staticmethod
     def convert(old: Row) -> Changed:
         return changed(old)
+"""
+KEEP: Final = """
+    @write(since=1)
+    def keep(self, key: int, row: Changed) -> None:
+        self.rows[key] = row
 """
 RENAMED: Final = re.compile(r'(\w+): Annotated\[(.*), Stored\(name="(\w+)"\)\]')
 STATE: Final = [
@@ -123,6 +139,11 @@ def compare(found: Any, wanted: Any, what: Any) -> None:
         raise AssertionError(f"{what}\n  machine: {found[shown]}\n  Python:  {wanted[shown]}")
 
 
+def parts_of(field: Any, hidden: str = "") -> list[str]:
+    """The items of a dict, or else the one value."""
+    return [exactly(one, hidden) for one in (field.items() if isinstance(field, dict) else [field])]
+
+
 def substituted(names: dict[str, str], text: str) -> str:
     """The text with some words replaced."""
     return re.sub(r"\w+", lambda word: names.get(word[0], word[0]), text) if names else text
@@ -144,6 +165,7 @@ class Player:
         self._plain = Plain(self._both["M"])
         self._choose(1)
         self.cluster = Cluster(self.names["M"], nodes=2)
+        self._mirror: Mirror | None = None
 
     def _choose(self, number: int) -> None:
         self.names, self._hidden = self._releases[number], "added" if number == 1 else "gone"
@@ -160,8 +182,18 @@ class Player:
     def step(self, name: str, *args: Any) -> None:
         """Take one step, and compare the states."""
         getattr(self, f"_{name}")(*args)
-        if name not in ("read", "break"):
+        if name not in ("read", "break", "strand"):
             self._read(STATE)
+            self._compare_feed(is_new_node=name in ("restart", "release"))
+
+    def _compare_feed(self, is_new_node: bool) -> None:
+        if self._mirror is None or is_new_node:
+            self._mirror = Mirror(self.cluster, self.names["M"])
+        state = self._mirror.state()
+        for field in ("a", "b", "all", "n", "lists", "rows", "log"):
+            found = sorted(map(self._usual, parts_of(state[self._own(field)])))
+            wanted = sorted(parts_of(self._plain.read(attrgetter(field)), self._hidden))
+            compare(str(found), str(wanted), f"the feed of {field}")
 
     def _statements(self, lines: list[str]) -> Callable[[Any], list[str]]:
         return lambda m: outcomes(self._both, m, lines, self._hidden)
@@ -169,6 +201,11 @@ class Player:
     def _read(self, lines: list[str]) -> None:
         found = self.cluster[self.names["M"]].look(self._lines(lines))
         compare(self._answer(found), self._plain.read(self._statements(lines)), lines)
+
+    def _meddle(self, lines: list[str]) -> None:
+        for line in self._lines(lines):
+            with suppress(RaftException):
+                self.cluster[self.names["M"]].look([line])
 
     def _write(self, *writes: list[str]) -> None:
         group = self.cluster.leader.group
@@ -216,9 +253,7 @@ class Player:
 
     def _break(self, source: str) -> None:
         """Whatever a refusal advises, the fields that both releases declare must survive."""
-        rows = "Table[int, Changed]"
-        rows = f'Annotated[{rows}, Stored(name="old_rows")]' if self._renames else rows
-        migrated, last = MIGRATED.format(rows=rows), ""
+        migrated, last = self._migrated(), ""
         advice = self._migrate(source + migrated)
         if self._plain.read(lambda m: m.rows) and re.search("renamed|f4: list", source):
             assert advice, "a release that loses a field was accepted"
@@ -240,6 +275,26 @@ class Player:
         lines[-1] = kept.format(last and "field(row, 'f4')")
         wanted = self._plain.read(self._statements(lines))
         compare(found, wanted, [f"after the advice {advice!r}"] * len(found))
+
+    def _strand(self, source: str, row: str) -> None:
+        """The release is refused, or the timer fails and stays, or its record arrives."""
+        self._write(["m.rows.clear()"])
+        self.cluster[self.names["M"]].run([f"m.timers.after(1, key='row').keep(1, {row})"])
+        if advice := self._migrate(source + self._migrated() + KEEP):
+            assert "@converts" in advice, f"the refusal gives no advice: {advice}"
+            return
+        assert not re.search("renamed|instead", source), "a timer would lose a field"
+        self.cluster.pass_time(2)
+        self._both.update({name: self.names[name] for name in ("field", "surviving")})
+        lines = ["out = 'row' in m.timers", "out = surviving(m.rows[1])"]
+        wanted = outcomes(self._both, None, ["out = False", f"out = surviving({row})"], "gone")
+        wanted = ["True", "KeyError"] if "f4: list" in source else wanted
+        compare(self.cluster[self.names["Migrated"]].look(lines), wanted, lines)
+
+    def _migrated(self) -> str:
+        rows = "Table[int, Changed]"
+        rows = f'Annotated[{rows}, Stored(name="old_rows")]' if self._renames else rows
+        return MIGRATED.format(rows=rows)
 
     def _migrate(self, source: str) -> str:
         """Deploy a class. Returns the refusal, if any."""

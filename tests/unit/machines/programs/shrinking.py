@@ -59,7 +59,7 @@ def script(source: str, steps: list[Step], error: Exception) -> str:
 
     _fewest(steps, fails)
     for at in range(len(steps)):
-        if steps[at][0] in ("write", "read"):
+        if steps[at][0] in ("write", "read", "meddle"):
             _fewest([*steps[at][1:]], partial(fails_with_parts, at))
             for place in range(1, len(steps[at])):
                 _fewest(steps[at][place], partial(fails_with_lines, at, place))

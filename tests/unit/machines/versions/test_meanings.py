@@ -235,19 +235,27 @@ def test_a_waiting_timer_is_never_misread(old, value, new, message, is_migration
             cluster.upgrade(timed(new, **options))
 
 
-def test_timers_that_a_migration_has_left_behind_can_be_converted_as_advised() -> None:
+def test_a_migration_is_refused_if_a_record_in_a_timer_has_one_field_in_place_of_another() -> None:
+    old, new = account(("euros", float)), account(("price", int, 0))
+    with Cluster(first := timed(old), nodes=1) as cluster:
+        cluster[first].plan(old(1, 19.99))
+        with pytest.raises(CommandError, match=r"the field price instead; change them with @conv"):
+            cluster.upgrade(timed(new, since=1, version=2, earlier=[first]))
+
+
+def test_timers_that_a_release_has_left_behind_can_be_converted_as_advised() -> None:
     def step(old: Timer) -> Timer:
         return replace(old, arguments=[{"cents": 1, "weight": old.arguments[0]["kg"]}])
 
     old, new = account(("kg", int, 0)), account(("weight", int, 0))
     with Cluster(first := timed(old), nodes=1) as cluster:
         cluster[first].plan(old(1, 7))
-        cluster.upgrade(second := timed(new, since=1, version=2, earlier=[first]))
+        cluster.upgrade(second := timed(new))
         cluster.pass_time(101)
         assert "convert the timers too" in str(
             cluster.command("RAFT.TIMERS", "m.timers", "FAILING")
         )
-        third = timed(new, {"step": converts("timers")(step)}, version=3, earlier=[second])
+        third = timed(new, {"step": converts("timers")(step)}, version=2, earlier=[second])
         cluster.upgrade(third)
         cluster.pass_time(10)
         assert cluster[third].get() == ["Account(cents=1, weight=7)"]
