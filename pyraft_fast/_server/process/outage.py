@@ -6,8 +6,8 @@ nodes may be going on without it, and those clients would never find out.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.host import Host
@@ -29,8 +29,8 @@ class Outage:
         self._since: float | None = None
         self._warned_at: float | None = None
 
-    def check(self, is_serving: bool, now: float) -> None:
-        """Call this when the role changes, and every second."""
+    def check(self, is_serving: bool, now: float, peers: Sequence[dict[str, Any]] = ()) -> None:
+        """Call this when the role changes, and every second. `peers` are those of the status."""
         if is_serving:
             if self._since is not None and self._warned_at is not None:
                 self._host.log_info(f"the majority is back after {now - self._since:.0f} s")
@@ -39,15 +39,23 @@ class Outage:
             self._since = now if self._has_served else None
             self._send_away_at = now + self._patience_seconds + SEND_AWAY_SECONDS
         elif now - self._since >= self._patience_seconds:
-            self._warn(now - self._since, now)
+            self._warn(now - self._since, now, peers)
             if now >= self._send_away_at:
                 self._send_away_at = now + SEND_AWAY_SECONDS
                 self._send_away()
 
-    def _warn(self, seconds: float, now: float) -> None:
+    def _warn(self, seconds: float, now: float, peers: Sequence[dict[str, Any]]) -> None:
         if self._warned_at is None or now - self._warned_at >= REPEAT_SECONDS:
             self._warned_at = now
             self._host.log_warn(
                 f"no leader for {seconds:.0f} s: this node cannot reach a majority, and refuses "
                 "reads and writes until it can; check the other nodes and the network"
+                + "".join(map(_contact, peers))
             )
+
+
+def _contact(peer: dict[str, Any]) -> str:
+    """A link that is open may still carry nothing, as through a proxy that hangs."""
+    silent_ms = peer["contact_ms"]
+    heard = "never heard" if silent_ms < 0 else f"last heard {silent_ms / 1000:.1f} s ago"
+    return f"; node {peer['nid']} at {peer['addr']}: {heard}" + ", no link" * (not peer["up"])

@@ -170,7 +170,8 @@ class NodeService:
 
     def _check_outage(self) -> None:
         if not (self._is_removed or self.state.is_stopping):
-            self._outage.check(self.shard.role.serving, self.loop.time())
+            peers = self.status.get("peers", [])
+            self._outage.check(self.shard.role.serving, self.loop.time(), peers)
 
     def _send_away(self) -> None:
         """The node is cut off, so clients that wait for others' writes should try another one."""

@@ -40,6 +40,7 @@ class Readiness:
         self._is_disk_full = False
         self._unanswered = 0  # seconds without a status of consensus
         self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
+        self._starved = 0  # seconds in which its log has lacked committed entries, and not grown
         self._target = 0  # the last entry known to be committed
         # Under load a node always trails that a little. With targets of 500 and, a second later,
         # 900, it is behind only if it has not applied 500 by then.
@@ -111,6 +112,8 @@ class Readiness:
             is_blocked = self._stall or self._versions.foreign
             what = "cannot run commands in the log" if is_blocked else "is loading its data"
             return f"the node {what}"
+        if self._starved >= STUCK_SECONDS:
+            return "the node is behind: it waits for a snapshot, or the leader cannot hear it"
         index, began = self._applier.index, self._began or 0
         text = f"the node is replaying its log: entry {index:,}"
         if not began <= index < self._target:
@@ -141,6 +144,7 @@ class Readiness:
         self._due, self._reported = self._target, None
         stable, last = status.get("stable", 0), status.get("last", 0)
         self._unsynced = self._unsynced + 1 if self._stable == stable < last else 0
+        self._starved = self._starved + 1 if self._stable == last < self._target else 0
         self._stable, self._unanswered = stable, 0
         self._take(status)
         if self._unsynced == STUCK_SECONDS and not self._is_disk_full:

@@ -139,13 +139,19 @@ class Siblings:
             groups, is_ours = self.groups_with(nid), replica.has_member(nid)
             if not (groups or is_ours):
                 raise CommandError(f"no group on this machine has a node {nid!r:.100}")
-            for group in groups:
+            for done, group in enumerate([*groups, *[replica.router.joined.number] * is_ours]):
                 try:
-                    await self._links.call(group, "remove", nid)
+                    if group in groups:
+                        await self._links.call(group, "remove", nid)
+                    else:
+                        await replica.host.request_change("remove", nid)
                 except RaftException as error:
-                    raise type(error)(f"group {group} may still have node {nid}: {error}") from None
-            if is_ours:
-                await replica.host.request_change("remove", nid)
+                    text = f"group {group} may still have node {nid}: {error}"
+                    if not done:
+                        raise type(error)(text) from None
+                    raise Uncertain(
+                        f"{text}. It has left the groups {groups[:done]}; repeat the command"
+                    ) from None
             return True
 
         return replica.answer(remove)

@@ -116,3 +116,15 @@ def test_a_node_whose_consensus_process_hangs_is_not_ready(cluster: Cluster) -> 
     assert "does not answer" in cluster.client(leader).info()["raft_unready"]
     cluster.resume(leader)
     cluster.wait_ready()
+
+
+def test_a_node_that_gets_no_entries_does_not_claim_to_replay(cluster: Cluster) -> None:
+    """That happens behind a proxy that keeps a link open, but passes on only the leader's half."""
+    node = cluster.follower()
+    service = node.service
+    status = service.status | {"leader_applied": 1000}
+    for _ in range(4):
+        service.readiness.second_passed(status)
+    assert "the leader cannot hear it" in service.readiness.why_not()
+    service.readiness.second_passed(status | {"last": 500, "stable": 500})
+    assert "replaying its log" in service.readiness.why_not()

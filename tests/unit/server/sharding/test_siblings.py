@@ -1,12 +1,15 @@
 """A machine is ready only if it runs its nodes of all groups that have slots."""
 
+import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from pyraft_fast._server.sharding.siblings import Siblings
 from pyraft_fast._server.sharding.state import GroupMember
 from pyraft_fast._server.sharding.topology import Report
+from pyraft_fast.errors import ClusterDown, Uncertain
 
 
 @pytest.mark.parametrize(("down", "is_ready"), [([], True), (["there"], True), (["here"], False)])
@@ -17,3 +20,15 @@ def test_a_group_that_was_left_out_of_the_flags_is_missed(down: list[str], is_re
     settings = SimpleNamespace(addr="10.0.0.1:5010", group_count=1)
     replica = SimpleNamespace(router=SimpleNamespace(topology=topology), settings=settings)
     assert ("leaves it out" not in Siblings(replica, None, 0).why_not_ready()) == is_ready
+
+
+@pytest.mark.parametrize(("done", "kind"), [(0, ClusterDown), (1, Uncertain), (2, Uncertain)])
+def test_a_removal_that_has_partly_happened_is_no_refusal(done: int, kind: type) -> None:
+    step = AsyncMock(side_effect=[*[None] * done, ClusterDown("no leader")])
+    replica = Mock(answer=lambda work: asyncio.run(work()), has_member=lambda nid: True)
+    replica.settings = SimpleNamespace(addr="10.0.0.1:5010", group_count=1)
+    replica.host.request_change = step
+    siblings = Siblings(replica, Mock(call=step), 0)
+    siblings.groups_with = lambda nid: [1, 2]
+    with pytest.raises(kind, match="may still have node 3"):
+        siblings.remove("3")
