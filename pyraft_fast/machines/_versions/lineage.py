@@ -340,6 +340,7 @@ class Lineage:
             found["former"] = [at for at in former if at < 0] if self._retyped(release) else former
         if self.transaction.store.level >= rules.REMOVED_FIELDS:
             found["removed"], found["calls"] = self._removed(release), release.calls
+            found["dropped"] = sorted(release.dropped.keys() & entry.dropped)
             found["secrets"], found["withdrawn"] = release.secrets, self._withdrawn(release)
         return found
 
@@ -391,18 +392,25 @@ class Lineage:
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
         has_calls = (entry.calls, entry.secrets) == (release.calls, release.secrets)
         has_calls = has_calls or self.transaction.store.level < rules.TIMER_CALLS
-        return has_defaults and has_calls and entry.labels == release.labels
+        has_drops = release.dropped.keys() >= {*entry.dropped}
+        return has_defaults and has_calls and has_drops and entry.labels == release.labels
+
+    def _dropping(self, release: Release) -> list[str]:
+        """The paths to delete. A copied record brings fields to a dict that never declared them."""
+        entry, can_drop = self.entry, self.transaction.store.level >= rules.REMOVED_FIELDS
+        done = {*entry.dropped} - entry.removed.keys()
+        return sorted(release.dropped.keys() - done) if can_drop else []
 
     def incomplete(self, release: Release) -> list[str]:
         """The fields that are due to be completed for the class in charge; see `completion`."""
-        dropping = [release.dropped[path] for path in self.entry.removed if path in release.dropped]
+        dropping = [release.dropped[path] for path in self._dropping(release)]
         return [
             name for name in release.with_defaults if name not in self.entry.complete
         ] + dropping
 
     def filled(self, release: Release, field: str, has_changed: bool) -> list[Any]:
         """The step that ends the completion of a field, with its arguments."""
-        dropped = [path for path in self.entry.removed if release.dropped.get(path) == field]
+        dropped = [path for path in self._dropping(release) if release.dropped[path] == field]
         return ["filled", field, has_changed and field in release.with_generated, *dropped]
 
     def overruled_defaults(self) -> list[str]:

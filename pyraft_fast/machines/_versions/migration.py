@@ -155,6 +155,12 @@ class Migration:
                 f"this program lacks version {self.release.version - 1}; deploy that first, or "
                 "name the class of the stored version in earlier=[...]"
             )
+        for name in sorted(filter(self._holds, self._reverted() - {*self._steps, *self._drops})):
+            raise CommandError(
+                f"version {self.source} has converted {name} since the class that this one "
+                "inherits from, whose converter does not run again; give this class its own "
+                f"@converts({self.release.shape.attribute(name)!r})"
+            )
         for name, step in self._steps.items() if self._schema else ():
             if step.source not in self._schema:
                 raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
@@ -177,6 +183,19 @@ class Migration:
             lost = self._stored.withdrawn.get(step.source, {})
             for loss in found or reuses(step.source, lost, names):
                 raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
+
+    def _reverted(self) -> set[str]:
+        """For `V4(V2, earlier=[V3])`: the fields that V2 turned to cents, and V3 back to euros."""
+        release, releases = self.release, self._lineage.releases
+        kind, stored = release.shape.kind, releases.get(self.source)
+        if (
+            stored is None
+            or issubclass(kind, stored.shape.kind)
+            or release.runs_migrate(self.source)
+        ):
+            return set()
+        bases = [one for one in releases.values() if one.shape.kind in kind.__mro__[1:]]
+        return {name for one in bases for name in one.shape.steps if name in stored.shape.steps}
 
     def _check_drops(self) -> None:
         """Refuse to delete whole records where the class has only lost some of their fields."""

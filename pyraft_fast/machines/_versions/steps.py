@@ -105,7 +105,8 @@ class MigrationSteps:
         if has_generated and self._transaction.feed is not None:
             self._transaction.feed.replaced()
         removed = {path: kind for path, kind in self._entry.removed.items() if path not in dropped}
-        return self._entry.but(complete=sorted({*self._entry.complete, field}), removed=removed)
+        entry = self._entry.but(removed=removed, dropped=sorted({*self._entry.dropped, *dropped}))
+        return entry.but(complete=sorted({*entry.complete, field}))
 
     # Converting in place; see `conversion`
 

@@ -129,6 +129,20 @@ def test_drops_deletes_a_removed_field_and_frees_its_name(cluster: Cluster) -> N
     assert "votes='no'" in deployed(cluster, PROGRAM.replace("votes: int = 0", "votes: str = 'no'"))
 
 
+def test_drops_also_deletes_what_a_record_has_taken_to_another_dict(cluster: Cluster) -> None:
+    both = PROGRAM.replace("    opened:", "    closed: dict[int, Ticket]\n    opened:").replace(
+        "repr([self.tickets[1],", "repr([self.tickets[1], self.closed,"
+    )
+    both += "    @write\n    def close(self) -> None: self.closed[1] = self.tickets[1]\n"
+    without = both.replace("    votes: int = 0\n", "")
+    cluster.upgrade(kind := desk(without))
+    cluster[kind].close()
+    drops = '(Machine, drops=["tickets[].votes", "closed[].votes"])'
+    deployed(cluster, without.replace("(Machine)", drops))
+    again = both.replace("votes: int = 0", "votes: str = 'no'")
+    assert deployed(cluster, again).count("votes='no'") == 2
+
+
 @pytest.mark.parametrize(("wider", "value"), [(float, 2.5), (int | None, None), (int | str, "x")])
 def test_a_simple_value_can_be_widened_and_never_reads_wrong(wider: Any, value: Any) -> None:
     narrow = machine({"t": dict[str, int], "n": int}, {"n": 1})

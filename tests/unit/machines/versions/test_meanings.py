@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import create_model
 
-from pyraft_fast import Timer, Timers, converts, read, write
+from pyraft_fast import Machine, Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
@@ -198,6 +198,35 @@ def test_a_time_of_day_keeps_an_offset_and_is_refused_with_a_named_zone() -> Non
     assert holding(time, fixed)(lambda m: m.t["a"]) == fixed
     with pytest.raises(CommandError, match="would come back without its zone"):
         holding(time, time(9, tzinfo=ZoneInfo("Europe/Berlin")))
+
+
+def test_going_forward_again_after_a_step_back_needs_its_own_converter() -> None:
+    class Euros(Machine, name="till"):
+        total: int = 0
+
+        @write
+        def add(self, amount: int) -> int:
+            self.total += amount
+            return self.total
+
+    class Cents(Euros, name="till", version=2, earlier=[Euros]):
+        forward = converts("total")(typed(lambda old: old * 100, old=int))
+
+    class Back(Euros, name="till", version=3, earlier=[Cents]):
+        back = converts("total")(typed(lambda old: old // 100, old=int))
+
+    class Again(Cents, name="till", version=4, earlier=[Back]):
+        pass
+
+    class Advised(Cents, name="till", version=4, earlier=[Back]):
+        again = converts("total")(typed(lambda old: old * 100, old=int))
+
+    with Cluster(Euros, nodes=1) as cluster:
+        cluster[Euros].add(5)
+        with pytest.raises(CommandError, match=r"give this class its own @converts\('total'\)"):
+            cluster.upgrade(Again)
+        cluster.upgrade(Advised)
+        assert cluster[Advised].add(0) == 500
 
 
 def timed(kind, body=(), since=0, **options):
