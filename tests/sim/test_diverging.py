@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import cache
 
 import pytest
 
@@ -10,7 +11,7 @@ from tests.sim import Options, Violation, simulate
 from tests.sim.edits import Edit, made
 
 QUICK = Options(seconds=0.5, kinds=(), diverges=True)
-SEEDS = range(1, 301)
+STARTS = range(1, 301, 50)  # of the seeds that one test runs
 _REPAIR, _RELOAD = "_server.repair.repair:Repair.", "_server.repair.reload:Reload."
 BUGS = {
     "a difference is overlooked": (
@@ -26,9 +27,21 @@ BUGS = {
 }  # fmt: skip
 
 
+@cache
+def faults_from(first: int) -> Counter[str]:
+    seeds = range(first, first + STARTS.step)
+    return sum((Counter(simulate(seed, QUICK).faults) for seed in seeds), Counter())
+
+
 @pytest.mark.long
-def test_another_result_is_repaired_in_every_seed() -> None:
-    faults = sum((Counter(simulate(seed, QUICK).faults) for seed in SEEDS), Counter())
+@pytest.mark.parametrize("first", STARTS)
+def test_another_result_is_repaired_in_every_seed(first: int) -> None:
+    assert faults_from(first)
+
+
+@pytest.mark.long
+def test_the_seeds_have_every_kind_of_difference() -> None:
+    faults = sum(map(faults_from, STARTS), Counter())
     for who in ("one node", "two nodes", "all nodes"):
         for when in ("live", "in a replay"):
             assert any(name.endswith(f"{who} {when}") for name in faults)

@@ -10,7 +10,7 @@ from pyraft_fast._server.sharding import chunks, edits, links
 from pyraft_fast._server.sharding.moves import Moves
 from pyraft_fast._server.sharding.router import DirtyKeys, Router
 from tests.sim.groups import Pair, simulate
-from tests.support.samples import IS_LONG
+from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
 
 SETTLE = Moves.do_settle
@@ -31,8 +31,9 @@ BUGS = {
 }
 
 
-def test_histories_are_linearizable_while_slots_move():
-    seeds = range(100 if IS_LONG else 1)
+@pytest.mark.parametrize("first", sample(1, range(0, 100, 20)))
+def test_histories_are_linearizable_while_slots_move(first):
+    seeds = range(first, first + (20 if IS_LONG else 1))
     counts = sum(map(simulate, seeds), Counter())
     assert counts["moves: success"] > len(seeds)
     assert counts["redirections"] and counts["repeated writes"]
