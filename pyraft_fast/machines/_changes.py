@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 import inspect
 import time
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
@@ -286,6 +286,8 @@ def until(
 
     def until(machine: M) -> Any:
         found = condition(machine) or machine.wait(seconds, LATE)
+        if isinstance(found, Iterator | Awaitable):  # it is true, whatever it would give
+            raise TypeError(f"a condition must not return a {type(found).__name__}")
         if isinstance(found, TableKeys | TableValues):
             return [*found]
         return found.copy() if isinstance(found, StoredDict) else found

@@ -11,6 +11,7 @@ from collections import ChainMap, Counter, defaultdict, deque
 from collections.abc import Callable, Hashable, Iterator, Mapping, MutableMapping
 from copy import deepcopy
 from functools import partial
+from itertools import pairwise
 from types import FunctionType
 from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_origin, get_type_hints
 
@@ -238,6 +239,9 @@ def _inspect(kind: type[Machine]) -> Shape:
     }
     if not methods:
         raise ConfigError(f"{kind.__name__} has no commands: mark methods with @write and @read")
+    for name, other in pairwise(sorted(methods, key=str.lower)):
+        if name.lower() == other.lower() and methods[name].function is not methods[other].function:
+            raise ConfigError(f"{kind.__name__} has {name} and {other}, but commands ignore case")
     state.table_classes.update(dict.fromkeys(state.timers, partial(TimerTable, methods=methods)))
     tables = {state.stated.get(name, name): forms for name, forms in state.tables.items()}
     for name, index in indexes.items():

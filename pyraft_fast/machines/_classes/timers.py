@@ -7,6 +7,7 @@ no harm if two leaders do that. `_server.stage.timers` has the leader's part.
 
 from __future__ import annotations
 
+import logging
 import re
 from abc import abstractmethod
 from collections import Counter
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
     M = typing_extensions.TypeVar("M", default=Any)
 else:
     M = TypeVar("M")
+
+logger = logging.getLogger(__name__)
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MILLISECOND: Final = timedelta(milliseconds=1)
@@ -327,10 +330,15 @@ class LaterCalls:
     """The proxy that `after` and `at` return. Calling one of its attributes sets the timer."""
 
     def __init__(self, setter: Callable[[str], Callable[..., None]]) -> None:
-        self.__setter = setter
+        self.__setter, self.__is_used = setter, False
 
     def __getattr__(self, name: str) -> Callable[..., None]:
+        self.__is_used = True
         return self.__setter(name)
+
+    def __del__(self) -> None:
+        if not self.__is_used:
+            logger.warning("no timer was set: name its write, as in timers.after(5).release(id)")
 
 
 def commands_in(table: StoredDict, skipped: Container[str] = ()) -> Counter[str]:

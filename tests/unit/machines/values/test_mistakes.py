@@ -10,7 +10,9 @@ from uuid import UUID
 import pytest
 from msgspec import Struct
 
-from pyraft_fast.errors import CommandError
+from pyraft_fast import Timers, write
+from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
 
@@ -127,3 +129,21 @@ def test_the_log_names_a_key_that_a_typed_dict_does_not_store(caplog) -> None:
     assert "does not declare" not in caplog.text
     run(lambda m: m.t[1].update(paid=True))
     assert "Line does not declare 'paid'" in caplog.text
+
+
+def test_commands_whose_names_differ_only_in_case_are_refused() -> None:
+    commands = {"payout": write(lambda self: 1), "payOut": write(lambda self: 2)}
+    with pytest.raises(ConfigError, match="payOut and payout, but commands ignore case"):
+        Bench(machine({"paid": int}, {"paid": 0, **commands}))
+
+
+def test_a_timer_without_a_write_is_logged(caplog) -> None:
+    Bench(machine({"timers": Timers}))(lambda m: bool(m.timers.after(5)))
+    assert "no timer was set" in caplog.text
+
+
+def test_a_condition_cannot_return_a_generator() -> None:
+    with Cluster(kind := machine({"t": dict[str, int]}), nodes=1) as cluster:
+        waiting = cluster.node.until(kind, lambda m: (n > 5 for n in m.t.values()), 1)
+        with pytest.raises(TypeError, match="must not return a generator"):
+            waiting.get()
