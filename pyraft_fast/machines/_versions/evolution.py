@@ -20,6 +20,7 @@ from pyraft_fast.machines._versions.schema import (
 )
 
 KEYS: Final = ".keys()"
+KEEP: Final = " (keep any limits and validators in that annotation)"  # a schema has none
 WRAPPED: Final = "NewType of "
 PYTHON_NAMES: Final = {
     "str", "int", "float", "bool", "bytes", "None", "Any", "Decimal", "UUID", "datetime", "date",
@@ -105,7 +106,7 @@ class Evolution:
             if part in new:
                 self.losses.append(
                     f"{where}{part} is declared, but not stored; say what the stored values get, "
-                    f"as in `{_line(part, inner, 'missing=...')}`"
+                    f"as in `{_line(part, inner, 'missing=...')}`{KEEP}"
                 )
 
     def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type], gone: int) -> str:
@@ -129,7 +130,7 @@ class Evolution:
         if gone > 1 or fitting[1:]:
             advice = f"give its new name `Stored({stored})`; if {own} is a new field"
         loss = f"{where}{part} is stored, but no longer declared"
-        self.losses.append(f"{loss}. If it was renamed, {advice}, `{apart}`")
+        self.losses.append(f"{loss}. If it was renamed, {advice}, `{apart}`{KEEP}")
         return other
 
     def bring_back(self, path: str, new: Type) -> None:
@@ -139,7 +140,7 @@ class Evolution:
             line = _line(name, new, f'name="{name}2"')
             self.losses.append(
                 f"{path} still holds the {' | '.join(self._earlier[path])} of a removed field; "
-                f"store the new one apart, with `{line}`"
+                f"store the new one apart, with `{line}`{KEEP}"
             )
 
     def _fits(self, old: Type, new: Type) -> bool:

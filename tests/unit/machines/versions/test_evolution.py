@@ -96,6 +96,11 @@ def test_the_advice_for_a_rename_keeps_the_data_both_ways(
     assert deployed(cluster, PROGRAM) == SHOWN
 
 
+def test_the_advice_for_a_rename_does_not_cost_a_field_its_limits(cluster: Cluster) -> None:
+    with pytest.raises(CommandError, match="keep any limits and validators in that annotation"):
+        deployed(cluster, PROGRAM.replace("votes", "likes"))
+
+
 def test_a_field_may_take_the_place_of_another_if_the_class_says_so(cluster: Cluster) -> None:
     source = PROGRAM.replace("title", "author")
     line = advised(cluster, source)[1]
