@@ -45,6 +45,7 @@ class ConsensusProcess:
             self._start, self._shut_down, self._describe, ends.ring.add_received, system.exit
         )
         self._tasks: set[asyncio.Task[None]] = set()
+        self._warned = "", 0
 
     async def run(self) -> None:
         """Run until the serving process asks us to stop, or dies."""
@@ -107,7 +108,9 @@ class ConsensusProcess:
         """
         error, text = context.get("exception"), str(context.get("message", "unknown"))
         if "socket" in context or "future" in context:
-            self._parent.log(logging.WARNING, f"{text}: {error!r}")
+            if self._warned != (text, second := int(loop.time())):  # accept fails in bursts
+                self._warned = text, second
+                self._parent.log(logging.WARNING, f"{text}: {error!r}")
         else:
             self._parent.fatal(error or RuntimeError(text))
 

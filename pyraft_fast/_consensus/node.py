@@ -23,11 +23,11 @@ from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.file_watch import FileWatch
 from pyraft_fast._consensus.log.writer import ALWAYS, CallJob, LogWriter
+from pyraft_fast._consensus.membership import rollback_detector
 from pyraft_fast._consensus.membership.announcer import Announcer
 from pyraft_fast._consensus.membership.control import Control
 from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, ProbeReply
 from pyraft_fast._consensus.membership.replacer import replace_silent
-from pyraft_fast._consensus.membership.rollback_detector import number_of_start
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of
 from pyraft_fast._consensus.promise_file import PromiseFile
 from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher, SnapshotPlace
@@ -133,7 +133,7 @@ class ConsensusNode:
         if found.log is None:
             await self._find_cluster(found)
             found = await loop.run_in_executor(None, recovery.scan_folder, settings, disk)
-        start = number_of_start(self._system.wall_ms(), self._rng)
+        start = rollback_detector.number_of_start(self._system.wall_ms(), self._rng)
         recovered = await loop.run_in_executor(
             None, recovery.open_log, settings, disk, found, start
         )
@@ -142,6 +142,7 @@ class ConsensusNode:
             settings.election_ms[0], disk,
         )  # fmt: skip
         driver = self._run(recovered, promises)
+        driver.raft.term_skip = rollback_detector.term_skip(driver.raft, start)
         control = self._control = Control(driver, self)
         self._spawn(promises.lower())
         self._watch = FileWatch(driver, recovered.wal, settings.folder, settings.nid, self._lock)

@@ -114,7 +114,7 @@ def campaign(raft: RaftState, is_transfer: bool, given_up: int = 0) -> None:
     """
     raft.move(Role.CANDIDATE)
     raft.set_leader("")
-    raft.set_vote(raft.term + 1, raft.nid)
+    raft.set_vote(raft.term + 1 + raft.term_skip, raft.nid)
     raft.restart_election_timer()
     raft.votes = {raft.nid: True}
     if _count_votes(raft) == _WON:

@@ -14,6 +14,7 @@ cdef class RaftState(BaseState):
     cdef public str vote
     cdef public LeaderLease lease
     cdef public long long election_elapsed, election_timeout, heartbeat_elapsed, transfer_elapsed
+    cdef public long long term_skip
     cdef public dict votes, ready, fitness
     cdef public bint is_term_durable, has_waiters, sends_commit, _is_full
     cdef public Lender lender

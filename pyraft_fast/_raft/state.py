@@ -62,6 +62,7 @@ class RaftState(BaseState):
         self.election_timeout = 0
         self.heartbeat_elapsed = 0
         self.votes: dict[str, bool] = {}
+        self.term_skip = 0  # terms that an election leaves out until this node has known a leader
         self.is_term_durable = False
         self.has_waiters = False  # this node wants to hear of each commit at once
         self.sends_commit = False  # set by a tick: send the commit index to all peers
@@ -131,7 +132,7 @@ class RaftState(BaseState):
     def set_leader(self, nid: str) -> None:
         """Set the leader ("" for none), and fail reads that depended on the previous one."""
         if nid != self.leader:
-            self.leader = nid
+            self.leader, self.term_skip = nid, 0
             self.reads.fail_all(self)
             self._is_reported = False
 

@@ -80,6 +80,26 @@ def test_a_node_that_kept_what_a_majority_lost_stops_and_the_others_go_on(
         take_in_again(three, survivor)
 
 
+def test_a_majority_that_was_rolled_back_does_not_use_a_term_again(tmp_path: Path) -> None:
+    with cluster(tmp_path, 3, *PATIENT) as three:
+        survivor = three.leader()
+        with survivor.client() as client:
+            client.set("kept", "1")
+        disks = {}
+        for node in (node for node in three.nodes if node is not survivor):
+            with node.client() as client:
+                assert client.get("kept") == "1"
+            disks[node] = saved(node, tmp_path)
+        with survivor.client() as client:
+            eventually(lambda: client.execute_command("RAFT", "TRANSFER"))
+            for number in range(WRITES):
+                eventually(lambda key=f"lost {number}": client.set(key, "1"))
+        survivor.kill()
+        revive(three, disks)
+        survivor.start()
+        check_it_stops(three, survivor, list(disks))
+
+
 def revive(three: Cluster, disks: dict[Node, Path]) -> None:
     """Restart the nodes that lost power, and wait until they elect a leader among themselves."""
     for node in disks:

@@ -21,7 +21,9 @@ from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from typing import Final, NamedTuple
+from unittest import mock
 
+from pyraft_fast._consensus.membership import rollback_detector
 from tests.sim import Options, Violation, simulate
 from tests.sim.bug import Bug
 from tests.sim.bugs_core import CORE
@@ -75,7 +77,9 @@ def hunt(name: str, seeds_max: int, first: int = 1) -> Hunt:
 def _seen(seed: int, bug: Bug) -> str:
     """Return the violation that `seed` finds as one line, or "" if it passes."""
     try:
-        simulate(seed, Options(kinds=bug.kinds, features=None if bug.has_features else ()))
+        # Bugs of elections show when candidates compete for the same term.
+        with mock.patch.object(rollback_detector, "term_skip", lambda *_: 0):
+            simulate(seed, Options(kinds=bug.kinds, features=None if bug.has_features else ()))
     except Violation as violation:
         return " ".join(violation.text.split())
     return ""

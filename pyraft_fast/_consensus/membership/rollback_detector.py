@@ -35,6 +35,7 @@ from pyraft_fast._raft.work import Role
 
 EPOCH_SECONDS: Final = 1_577_836_800  # 1 January 2020
 START_MAX: Final = 2**39  # caps a clock that is far ahead; release 0.1 needs < 2**40
+TERM_SKIP_MAX: Final = 255
 GONE_SECONDS: Final = 1.0  # a process that is silent this long may have exited
 WAY_OUT: Final = (
     "That happens when files are put back from an older copy, or a virtual machine is reset. "
@@ -50,6 +51,16 @@ def number_of_start(now_ms: int, rng: Random) -> int:
     """
     seconds = max(now_ms // 1000 - EPOCH_SECONDS, 0)
     return min(seconds << START_RANDOM_BITS | rng.getrandbits(START_RANDOM_BITS), START_MAX)
+
+
+def term_skip(raft: Raft, start: int) -> int:
+    """A random number of terms for the first election after a restart to leave out.
+
+    A majority that was rolled back from term 8 to 7 would otherwise use term 8 again. A node that
+    still has the first term 8 would then take the new entries for its own, instead of stopping.
+    """
+    is_restarted_member = raft.term > 1 and len(raft.membership.voters) > 1
+    return 1 + start % TERM_SKIP_MAX if is_restarted_member else 0
 
 
 def twice(nid: str, first: str, second: str) -> str:
