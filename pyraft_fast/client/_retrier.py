@@ -238,7 +238,7 @@ class Retry(Future):
             error = TryAgain(str(error))
         if not (isinstance(error, RaftException) and _is_passing(error, operation.kind)):
             self._take_traceback(self._source)
-            self._end(operation, error)
+            self._end(operation, operation.explained(error))
             return
         try:
             pause = operation.took(ReplyError(error.wire()), member, now)

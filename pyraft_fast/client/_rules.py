@@ -423,7 +423,13 @@ class Operation:
             error = TryAgain(str(error))
         if isinstance(error, SURELY_NOT):
             return self.refused(error, member, now)
-        raise error
+        raise self.explained(error)
+
+    def explained(self, error: BaseException) -> BaseException:
+        """A final error. If the attempts have used up a write's time, it says what they got."""
+        if type(error) is TooLate and self._last is not None:
+            return TooLate(f"{error}; the attempt before it got: {self._last}")
+        return error
 
     def lost(self, error: BaseException, member: Address, now: float) -> float:
         """Like `took`, for an attempt whose outcome is unknown."""

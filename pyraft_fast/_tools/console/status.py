@@ -60,7 +60,7 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     if info["raft_ready"] != "1":  # it may take its peers for down
         listed = {info.get("raft_node_addr", str(member)): info} | listed | _peer_infos(named, info)
     for other in listed:  # a node that is cut off, removed or stuck cannot speak for the others
-        if info["raft_ready"] != "1" and listed[other].get("raft_ready") == "1":
+        if _standing(listed[other]) > _standing(info):
             member = parse_address(other)
             info = _parse(ask(named, member, "INFO"))
     if info["raft_leader_addr"] and info["raft_role"] != "leader":
@@ -85,11 +85,15 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
     for other, theirs in () if groups else listed.items():
-        is_known = theirs.get("raft_ready") == "1" and theirs["raft_cluster_id"].strip("0")
-        if is_known and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
+        if all(_standing(theirs)) and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
             status["problems"].append(f"{other} belongs to another cluster, and has other data")
             status["health"] = status["health"].replace("healthy", "degraded")
     return status
+
+
+def _standing(info: Info) -> tuple[bool, bool]:
+    """A node that is ready knows most, and one that has not joined a cluster knows nothing."""
+    return info.get("raft_ready") == "1", bool(info.get("raft_cluster_id", "").strip("0"))
 
 
 def _raft_infos(named: ParsedAddresses, addresses: list[str]) -> dict[str, Info]:

@@ -184,3 +184,10 @@ def test_a_call_names_its_version() -> None:
     operation = Operation(cluster, ["prices.add", "950"], kind, 100.0, 30)
     *_, name, _ = words(operation.frame(100.0))
     assert name == "prices.add@2"
+
+
+def test_a_write_whose_time_is_up_says_what_its_attempts_got() -> None:
+    operation = Operation(greeted(), ["set", "k", "v"], WRITE, 100.0, 10.0)
+    operation.took(ReplyError("TRYAGAIN shop has version 1"), ONE, 101.0)
+    with pytest.raises(TooLate, match="the attempt before it got: shop has version 1"):
+        operation.took(ReplyError("TOOLATE by 3 ms"), TWO, 109.0)

@@ -184,6 +184,20 @@ def test_status_prefers_a_listed_node_that_is_ready(monkeypatch: pytest.MonkeyPa
     assert status.fetch(named)["health"] == "healthy"
 
 
+def test_status_prefers_a_member_to_an_empty_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        term = 7 * (member.port == 2)
+        return (
+            f"raft_node_id:{member.port}\nraft_ready:0\nraft_term:{term}\nraft_cluster_id:{term}\n"
+            "raft_role:follower\nraft_voters:\nraft_leader_id:\nraft_leader_addr:"
+        )
+
+    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in (1, 2)])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    assert status.fetch(named)["term"] == 7
+
+
 def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> None:
     def ask(named: Any, member: Any, *words: Any) -> str:
         is_ready, peer = member.port == 2, 3 - member.port
