@@ -11,6 +11,7 @@ import asyncio
 import atexit
 import concurrent.futures
 import importlib.util
+import math
 import os
 import subprocess
 import sys
@@ -25,6 +26,7 @@ from pyraft_fast.errors import StartError
 T = TypeVar("T")
 HUB_SECONDS: Final = 0.05  # between two turns of a real thread's own greenlets
 EXIT_SECONDS_MAX: Final = 2.0
+POLL_SECONDS: Final = 0.01
 
 _tasks: Final[set[str]] = set()  # our real threads in /proc, where they stay until they are gone
 _ours: Final[set[int]] = set()  # the ids of our real threads under gevent
@@ -106,6 +108,16 @@ def join_thread(thread: threading.Thread) -> None:
         thread.join()
 
 
+def wait_for_thread(thread: threading.Thread, seconds: float | None = None) -> None:
+    """Like `Thread.join`, which from Python 3.13 on fails for a greenlet of another real thread."""
+    if not has_greenlets():
+        thread.join(seconds)
+        return
+    until = math.inf if seconds is None else time.monotonic() + seconds
+    while thread.is_alive() and time.monotonic() < until:
+        time.sleep(POLL_SECONDS)
+
+
 def _keep_hub(is_needed: Callable[[], bool]) -> Any:
     """Give this thread's hub a timer. Without any, it takes waiting for a thread for a deadlock."""
     timer = sys.modules["gevent"].get_hub().loop.timer(HUB_SECONDS, HUB_SECONDS)
@@ -179,7 +191,7 @@ def _wait_for_threads() -> None:
     """Let our real threads end before Python does, or greenlet's cleanup corrupts the heap."""
     until = time.monotonic() + EXIT_SECONDS_MAX
     while any(map(os.path.exists, [*_tasks])) and time.monotonic() < until:
-        time.sleep(0.01)
+        time.sleep(POLL_SECONDS)
 
 
 def popen() -> type[subprocess.Popen[bytes]]:

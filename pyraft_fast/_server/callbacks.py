@@ -16,6 +16,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._ipc.os_threads import wait_for_thread
 from pyraft_fast._server.host import Host
 
 logger = logging.getLogger(__name__)
@@ -65,7 +66,7 @@ class Callbacks:
         self._events.put(None)
         if thread is threading.current_thread():
             return True
-        thread.join(timeout)
+        wait_for_thread(thread, timeout)
         return not thread.is_alive()
 
     def _run(self) -> None:

@@ -66,10 +66,12 @@ def test_a_program_runs_as_a_cluster_that_survives_its_leader(tmp_path: Path) ->
 
         dev.type("k")
         eventually(lambda: dev.status(survivor, 3)["leader"] != old)
-        status = dev.status(survivor, 3)
-        assert [(m["id"], m["lag"]) for m in status["members"] if m["state"] == "down"] == [
-            (old, None)
-        ]
+
+        def down() -> list[tuple[str, int | None]]:  # a node's view of its peers is a second old
+            members = dev.status(survivor, 3)["members"]
+            return [(m["id"], m["lag"]) for m in members if m["state"] == "down"]
+
+        assert eventually(down) == [(old, None)]
         assert re.search(r"\norders +1 +120\n", command("status", survivor)[1])
         shown = command("state", "orders", "orders", "-a", survivor)[1].splitlines()
         assert len(shown) == 121 and shown[-1] == '  120: {"item": "pen", "is_paid": false}'

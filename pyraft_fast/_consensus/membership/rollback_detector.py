@@ -30,6 +30,7 @@ from pyraft_fast._consensus.transport.identity import (
     Identity,
     Refusal,
 )
+from pyraft_fast._limits import MEMBERS_MAX
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import Role
 
@@ -158,6 +159,7 @@ class RollbackDetector:
         return None
 
     def _forget_strangers(self, caller: int) -> None:
-        """Forget nodes that are not members."""
-        stay = {caller, *self._raft.known.values()}
-        self._seen = {nid: seen for nid, seen in self._seen.items() if nid in stay}
+        """Forget nodes that are not members, but not at once: a new node knows no members yet."""
+        if len(self._seen) > 2 * MEMBERS_MAX:
+            stay = {caller, *self._raft.known.values()}
+            self._seen = {nid: seen for nid, seen in self._seen.items() if nid in stay}

@@ -23,6 +23,7 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.loop import LoopThread
+from pyraft_fast._ipc.os_threads import wait_for_thread
 from pyraft_fast._platform import peer_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
@@ -345,7 +346,7 @@ class SharedNode:
             self._run(self._disconnect)
         self._is_outdated.set(False)
         if self._standby is not None:
-            self._standby.join()
+            wait_for_thread(self._standby)
         if self._owner is not None:
             self._run(self._owner.leave)
 

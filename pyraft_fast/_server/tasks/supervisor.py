@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.loop import run_until_stopped
-from pyraft_fast._ipc.os_threads import start_apart
+from pyraft_fast._ipc.os_threads import start_apart, wait_for_thread
 from pyraft_fast._platform import steady_seconds
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.runs import (
@@ -105,7 +105,7 @@ class TaskSupervisor:
         self._is_ending = True
         self._wakeup.set()
         if thread is not None:
-            thread.join(LOCK_SECONDS)
+            wait_for_thread(thread, LOCK_SECONDS)
         if self._own_loop is not None:
             self._own_loop.call_soon_threadsafe(self._own_loop.stop)
             self._own_loop = None

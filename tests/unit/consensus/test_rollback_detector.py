@@ -119,6 +119,17 @@ def test_a_node_that_has_moved_is_not_taken_for_a_copy_of_itself() -> None:
     assert code(rollback_detector, StartInfo(400, 200), AWAY) == REFUSED_OLD
 
 
+def test_a_new_node_remembers_callers_before_it_knows_the_members() -> None:
+    rollback_detector = detector_of()
+    rollback_detector._raft.known.clear()
+    assert code(rollback_detector, StartInfo(300, 200)) == ""
+    assert code(rollback_detector, StartInfo(100, 0), incarnation=3) == ""
+    assert code(rollback_detector, StartInfo(400, 300), AWAY, linked=HOME) == REFUSED_NODE
+    for stranger in range(1000, 2000):
+        code(rollback_detector, StartInfo(100, 0), incarnation=stranger)
+    assert len(rollback_detector._seen) < 100
+
+
 def test_a_copy_of_files_in_use_waits_for_the_other_to_fall_silent() -> None:
     """It looks the same as a node that moved, and whose old process vanished silently."""
     rollback_detector = detector_of()
