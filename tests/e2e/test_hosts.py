@@ -70,6 +70,17 @@ sys.exit(not node.join({WAIT_SECONDS / 2}))
     assert (done.returncode, done.stderr) == (0, "")
 
 
+def test_a_node_under_gevent_stops_when_its_program_ends(tmp_path: Path) -> None:
+    program = """
+import gevent.monkey; gevent.monkey.patch_all()
+from pyraft_fast import Node
+node = Node("1", "127.0.0.1:0")
+node.start(); node.wait_ready(); sys.exit(0)
+"""
+    done = run_hosted(tmp_path, program)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
 @pytest.mark.parametrize(
     ("prelude", "said"),
     [
