@@ -20,7 +20,6 @@ from pyraft_fast._commands.admin.passwords import authenticate, greet, no_auth
 from pyraft_fast._commands.gate import WAIT, Caller, Signature, signature_of
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import http_error, is_http, unknown_command
-from pyraft_fast._ipc.os_threads import wait_for_thread
 from pyraft_fast._limits import LEADERLESS_SECONDS_MAX
 from pyraft_fast.errors import HandlerError, Loading, NoPerm, RaftException
 from pyraft_fast.protocol.replies import CONTROLS, Map, Status
@@ -118,7 +117,7 @@ class Listener:
         for thread in threads:
             if thread is threading.current_thread() or not thread.is_alive():
                 continue
-            wait_for_thread(thread, None if until is None else max(0.0, until - time.monotonic()))
+            thread.join(None if until is None else max(0.0, until - time.monotonic()))
 
 
 class WorkerCaller(Caller):
