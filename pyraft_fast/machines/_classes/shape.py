@@ -226,6 +226,12 @@ def _inspect(kind: type[Machine]) -> Shape:
     base = get_type_hints(Machine)
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
     check_names(kind, hints)
+    for parent in () if kind.machine_version else kind.__mro__[1:]:
+        if vars(parent).get("machine_name") == kind.machine_name and parent.machine_version > 1:  # type: ignore[attr-defined]
+            logger.warning(
+                "%s states no version, so it takes the data of version 1 without the migration of "
+                "%s; repeat version= and earlier=", kind.__name__, parent.__name__,
+            )  # fmt: skip
     _check_plain(kind.migrate, f"{kind.__name__}.migrate")
     state = StateFields(kind)
     annotated = _hints(kind, kind.__name__, has_extras=True)
@@ -353,6 +359,9 @@ def _table(
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
     if keys.traits.stated:
         raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")
+    for cls in keys.classes:  # generated methods have no file
+        if not getattr(getattr(cls.__eq__, "__code__", None), "co_filename", "<").startswith("<"):
+            logger.warning("%s compares keys by fields, and ignores %s.__eq__", where, cls.__name__)
     return keys, values
 
 

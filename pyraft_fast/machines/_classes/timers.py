@@ -106,7 +106,9 @@ class TimerTable(StoredDict):
         self._serial = 0
 
     def name_of(self, key: Any) -> str:
-        """Any key counts as its text."""
+        """Any key counts as its text. A set's is sorted, since its order differs by process."""
+        if isinstance(key, set | frozenset) and not self.has(str(key)):  # as release 0.5 named it
+            return f"{{{', '.join(sorted(map(repr, key)))}}}"
         return str(key)
 
     find_name = name_of

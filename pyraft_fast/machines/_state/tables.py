@@ -185,6 +185,8 @@ class StoredDict(StoreView):
     def find_name(self, key: Any) -> str | None:
         """The same for a lookup. None for a key that equals none of this type, such as None."""
         kind = self.names.kind
+        if type(key) is tuple and not self.names.root.fits(key):
+            return self.name_of(_with_integers(key))
         if type(key) is kind or not self.names.is_simple:
             return self.name_of(key)
         hash(key)
@@ -448,3 +450,10 @@ class StoredDict(StoreView):
 
 
 Table.register(StoredDict)
+
+
+def _with_integers(key: Any) -> Any:
+    """The key with (1, 2) in place of (1.0, 2.0), which is equal."""
+    if type(key) is tuple:
+        return tuple(map(_with_integers, key))
+    return int(key) if type(key) is float and key.is_integer() else key

@@ -37,7 +37,7 @@ from pydantic import BaseModel
 from pyraft_fast import Index, Machine, Stored, Table, Timers, converts, read, write
 from tests.unit.machines.programs.scope import Colour, Rank, Undo
 from tests.unit.machines.programs.scope import f1_of, first, like, matched, only, outcomes
-from tests.unit.machines.programs.scope import pages, undone
+from tests.unit.machines.programs.scope import inexact, pages, undone
 UTC = timezone.utc
 """
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
@@ -58,6 +58,13 @@ def only(value: Any, kind: type) -> Any:
     if type(value) is not kind:
         raise LookupError
     return value
+
+
+def inexact(key: Any) -> Any:
+    """An equal key, with floats in place of small integers."""
+    if type(key) is tuple:
+        return tuple(map(inexact, key))
+    return float(key) if type(key) is int and abs(key) < 10 else key
 
 
 def like(table: Any, items: dict[Any, Any]) -> Any:

@@ -36,6 +36,7 @@ out = D[K]
 out = matched(D)
 out = D.get(K), K in D, len(D), bool(D)
 out = D.get(None), None in D
+out = D.get(inexact(K))
 del D[K]
 out = D.pop(K, None)
 out = D.popitem()

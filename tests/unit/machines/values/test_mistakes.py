@@ -10,8 +10,9 @@ from uuid import UUID
 import pytest
 from msgspec import Struct
 
-from pyraft_fast import Timers, write
+from pyraft_fast import Machine, Timers, write
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
@@ -147,3 +148,39 @@ def test_a_condition_cannot_return_a_generator() -> None:
         waiting = cluster.node.until(kind, lambda m: (n > 5 for n in m.t.values()), 1)
         with pytest.raises(TypeError, match="must not return a generator"):
             waiting.get()
+
+
+@pytest.mark.parametrize("second", [int, float])
+def test_a_tuple_of_floats_finds_the_equal_key(second) -> None:
+    run = Bench(machine({"t": dict[tuple[int, second], str]}))
+    run(lambda m: m.t.update({(1, second(2)): "mine"}))
+    assert run(lambda m: repr([(1.5, 2.0) in m.t, m.t.pop((1.0, 2.0)), len(m.t)])) == repr(
+        [False, "mine", 0]
+    )
+
+
+def test_a_timer_is_found_by_a_set_in_any_order() -> None:
+    one, other = frozenset([0, 8]), frozenset([8, 0])
+    assert str(one) != str(other)
+    run = Bench(machine({"timers": Timers}, {"ring": write(lambda self: None)}))
+    run(lambda m: m.timers.after(5, key=one).ring())
+    assert run(lambda m: m.timers.cancel(other))
+
+
+def test_a_key_with_an_equality_of_its_own_is_logged(caplog) -> None:
+    own = make_dataclass("Who", [("id", int)], frozen=True, namespace={"__eq__": lambda *_: True})
+    Bench(machine({"t": dict[Seat, int]}))
+    assert not caplog.text
+    Bench(machine({"t": dict[own, int]}))
+    assert "ignores Who.__eq__" in caplog.text
+
+
+def test_a_subclass_that_loses_its_version_is_logged(caplog) -> None:
+    class Second(Machine, name="shop", version=2):
+        ring = write(lambda self: None)
+
+    class Derived(Second, name="shop"):
+        pass
+
+    shape_of(Derived)
+    assert "Derived states no version" in caplog.text
