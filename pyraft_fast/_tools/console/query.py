@@ -51,14 +51,19 @@ def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
 
 
 def ask_any(named: ParsedAddresses, *words: Any) -> tuple[Address, Any]:
-    """Return the first listed node that answers, and its reply."""
+    """Return the first listed node that answers, and its reply. A removed one may only refuse."""
     *earlier, last = named.members
+    errors: list[RaftException] = []
     for member in earlier:
-        with contextlib.suppress(NoAnswer):
+        try:
             return member, ask(named, member, *words)
+        except RaftException as error:
+            errors.append(error)
     try:
         return last, ask(named, last, *words)
     except NoAnswer as error:
+        for refusal in (one for one in errors if not isinstance(one, NoAnswer)):
+            raise refusal from None
         text = f"{error}, or at {', '.join(map(str, earlier))}" if earlier else str(error)
         if ",".join(str(member.port) for member in named.members) == DEV_PORTS:
             text += "; name a node, or start a cluster with `pyraft-fast dev`"

@@ -84,6 +84,9 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     infos = listed | _raft_infos(named, others) | {me: info}
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
+    for one in status["members"]:
+        if one["state"] == "not ready" and not infos.get(one["address"]):
+            status["problems"].append(f"{one['address']} does not answer; its program may hang")
     for other, theirs in () if groups else listed.items():
         if all(_standing(theirs)) and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
             status["problems"].append(f"{other} belongs to another cluster, and has other data")

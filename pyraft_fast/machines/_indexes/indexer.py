@@ -9,13 +9,14 @@ from typing import Any, Final
 
 import msgspec
 
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
 from pyraft_fast.errors import CommandError, Duplicate
-from pyraft_fast.machines._indexes.entries import TOP, Layout, projection
+from pyraft_fast.machines._indexes.entries import TOP, Column, Layout, projection
 from pyraft_fast.machines._indexes.properties import evaluated
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import View
-from pyraft_fast.machines._values.codecs import Purpose
+from pyraft_fast.machines._values.codecs import Codec, Purpose, RecordCodec
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.value_type import noting
 
@@ -70,7 +71,9 @@ class Indexer(View):
         # The fields that could differ the next time: generated defaults, and properties.
         self._kept: dict[str, Any] = {}
         self._incomplete: set[str] = set()  # the items that lack such a default
-        self._unreadable: set[str] = set()  # the items whose properties this release cannot compute
+        self._unreadable: set[str] = set()  # the items that this release cannot read in full
+        self._failed_fields: set[str] = set()  # the indexed fields that it could not read in those
+        self._parts: dict[str, Codec] = {}  # each reads one indexed field of a record
         self._paths: list[tuple[str, ...]] = []  # of all indexed fields, if one is a property
         self._failures: list[str] = []  # of the properties that were evaluated last
         self._has_failed = False  # the item that was read last is such a one
@@ -86,11 +89,17 @@ class Indexer(View):
         self._readers = [lambda stored, notes: part.lift(decode(stored), notes), self._read_all]
         if self._paths or self.table.form.is_simple:
             self._readers.reverse()
+        if type(part) is RecordCodec and part.cls is dict:
+            self._parts = {
+                name: projection(self.table.form.codec, [one for one in paths if one[0] == name])
+                for name, *_ in paths
+            }
 
     def _clear(self) -> None:
         for order in self.orders:
             order.sorted = SortedEntries()
         self._indexed, self._kept, self._incomplete, self._unreadable = {}, {}, set(), set()
+        self._failed_fields = set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
         """A sample sort: the pages of a sample are the buckets, and each is sorted by itself."""
@@ -127,7 +136,19 @@ class Indexer(View):
                 return read(stored, notes)
             except Exception:  # such as a default that depends on a field that was not read
                 self._has_failed = bool(self._paths)
-        return ...  # commands that fetch this item report the error
+        self._has_failed = True
+        return self._read_apart(stored)
+
+    def _read_apart(self, stored: Any) -> Any:
+        """A newer member in `state` must not hide the item from a unique index on `invoice`."""
+        fields: dict[str, Any] = {}
+        for name, part in self._parts.items():
+            try:
+                fields |= part.lift(decode(stored), self._notes)
+            except Exception:
+                fields[name] = ...
+                self._failed_fields.add(name)
+        return fields or ...
 
     def _read_all(self, stored: Any, notes: Purpose) -> Any:
         return self.indexed_part(self.table.form.fetch(stored, notes))
@@ -180,12 +201,16 @@ class Indexer(View):
         """Make an index usable for the running command. Raises TryAgain."""
         table = self.table
         self._complete()
-        if self._unreadable and any(column.has_property for column in order.layout.columns):
+        if self._unreadable and any(map(self._lacks_items, order.layout.columns)):
             for name in self._unreadable:
                 table.fetch(name)  # raises, unless the command has replaced the item
         is_open = self._incomplete and table.is_incomplete and table.value_codec.has_generated
         if is_open and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
+
+    def _lacks_items(self, column: Column) -> bool:
+        has_failed = not self._parts or column.path[0] in self._failed_fields
+        return column.has_property or (has_failed and self.table.transaction.level >= LEVEL_MIN)
 
     def check(self) -> None:
         for name, stored in self.table.changes.items() if self._paths else ():

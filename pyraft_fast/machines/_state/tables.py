@@ -315,7 +315,16 @@ class StoredDict(StoreView):
         """The keys that are stored under these names."""
         if self.has_texts:
             return names
-        return map(self.names.key, names)
+        return map(self.names.key if self.names.is_simple else self.read_key, names)
+
+    def read_key(self, name: str) -> Any:
+        """Like `key_of`, inside a command. Raises TryAgain for a key of another release."""
+        try:
+            return self.names.key(name)
+        except msgspec.ValidationError as error:
+            transaction = self.transaction
+            refusal = transaction.unreadable(transaction.command, f"a key of {self.title}", error)
+            raise transaction.deferred(refusal) from None
 
     def warn_loop(self) -> None:
         """The table has changed under a loop. Python would raise, but earlier releases did not."""

@@ -52,7 +52,8 @@ class TableItems(TableValues, ItemsView[Any, Any]):
 
     def _walk(self, backwards: bool) -> Iterator[Any]:
         table = self._mapping
-        return _loop(table, backwards, str if table.has_texts else table.names.key)
+        key_of = table.names.key if table.names.is_simple else table.read_key
+        return _loop(table, backwards, str if table.has_texts else key_of)
 
 
 def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from pyraft_fast import cli, raft
 from pyraft_fast._config.address import parse_address, read_address
-from pyraft_fast._tools.console import status
-from pyraft_fast.errors import StartError
+from pyraft_fast._tools.console import query, status
+from pyraft_fast.errors import NoAnswer, RaftException, StartError
 from pyraft_fast.node import RaftNode
 from tests.unit.server.fake import eventually, running
 
@@ -164,6 +165,15 @@ def test_status_tries_each_node_that_it_is_given(capsys: pytest.CaptureFixture[s
     first, second = (read_address("127.0.0.1:0").rpartition(":")[2] for _ in "12")
     code, text = said(f"status {first},{second}", capsys)
     assert code == 1 and f"127.0.0.1:{first}" in text and f"127.0.0.1:{second}" in text
+
+
+def test_status_goes_past_a_node_that_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
+    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in (1, 2)])
+    refusal = RaftException("CLUSTERDOWN")
+    monkeypatch.setattr(query, "ask", Mock(side_effect=[refusal, "text", refusal, NoAnswer()]))
+    assert query.ask_any(named, "INFO") == (named.members[1], "text")
+    with pytest.raises(RaftException, match="CLUSTERDOWN"):
+        query.ask_any(named, "INFO")
 
 
 def test_status_prefers_a_listed_node_that_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:

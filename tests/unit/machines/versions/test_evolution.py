@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import dataclass, field, make_dataclass, replace
+from enum import Enum
 from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
 
@@ -14,8 +15,8 @@ import pytest
 from msgspec.msgpack import decode
 from pydantic import BaseModel
 
-from pyraft_fast import Machine, Stored, Timer, Timers, converts, read, write
-from pyraft_fast.errors import CommandError, ConfigError, TryAgain
+from pyraft_fast import Index, Machine, Stored, Timer, Timers, converts, read, write
+from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.evolution import Evolution
@@ -557,6 +558,42 @@ def test_a_write_cannot_take_an_unreadable_item_for_a_missing_one() -> None:
     wide(lambda m: m.t.update(a=None))
     with pytest.raises(TryAgain, match="only another release"):
         Bench(narrow, before=wide).migrate().command("m.deposit")
+
+
+NARROW, WIDE = Enum("State", "NEW"), Enum("State", "NEW REFUNDED")
+
+
+@pytest.mark.parametrize("is_array", [False, True])
+@pytest.mark.parametrize(
+    ("narrow", "wide", "value"), [(NARROW, WIDE, WIDE.REFUNDED), (str, str | None, None)]
+)
+def test_no_index_overlooks_an_item_of_another_release(narrow, wide, value, is_array) -> None:
+    def shop(state):
+        make = NamedTuple if is_array else make_dataclass
+        order = make("Order", [("invoice", int), ("state", state)])
+        body = {"by_invoice": Index("t", "invoice", unique=True), "by_state": Index("t", "state")}
+        return machine({"t": dict[str, order]}, body), order
+
+    (first, old), (second, new) = shop(narrow), shop(wide)
+    after = Bench(second, before=Bench(first).migrate()).migrate()
+    after(lambda m: m.t.update(a=new(7, value)))
+    back, usual = Bench(first, before=after).migrate(), "new" if narrow is str else NARROW.NEW
+    for query in (lambda m: m.by_invoice.get(7), lambda m: m.by_state.count()):
+        with pytest.raises(TryAgain, match="only another release"):
+            back(query)
+    with pytest.raises(TryAgain if is_array else Duplicate):
+        back(lambda m: m.t.update(b=old(7, usual)))
+    back(lambda m: m.t.update(a=old(8, usual)))
+    assert back(lambda m: m.by_state.count()) == 1
+
+
+@pytest.mark.parametrize("walk", [list, lambda table: list(table.items())])
+def test_a_loop_cannot_overlook_a_key_of_another_release(walk) -> None:
+    narrow = machine({"t": dict[NARROW, int]})
+    wide = Bench(machine({"t": dict[WIDE, int]}), before=Bench(narrow).migrate()).migrate()
+    wide(lambda m: m.t.update({WIDE.REFUNDED: 1}))
+    with pytest.raises(TryAgain, match=r"a key of m\.t"):
+        Bench(narrow, before=wide).migrate()(lambda m: walk(m.t))
 
 
 def test_a_converter_must_name_its_field() -> None:
