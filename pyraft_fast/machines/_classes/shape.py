@@ -227,7 +227,8 @@ def _inspect(kind: type[Machine]) -> Shape:
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
     check_names(kind, hints)
     for parent in () if kind.machine_version else kind.__mro__[1:]:
-        if vars(parent).get("machine_name") == kind.machine_name and parent.machine_version > 1:  # type: ignore[attr-defined]
+        stated = vars(parent)
+        if stated.get("machine_name") == kind.machine_name and stated["machine_version"] > 1:
             logger.warning(
                 "%s states no version, so it takes the data of version 1 without the migration of "
                 "%s; repeat version= and earlier=", kind.__name__, parent.__name__,
