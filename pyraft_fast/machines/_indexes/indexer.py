@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from decimal import localcontext
 from typing import Any, Final
 
 import msgspec
@@ -123,7 +124,10 @@ class Indexer(View):
     def indexed_part(self, value: Any) -> Any:
         """A value with its indexed properties evaluated."""
         self._failures.clear()
-        return evaluated(value, self._paths, self._failures) if self._paths else value
+        if not self._paths:
+            return value
+        with localcontext(self.table.transaction.decimals):  # a handler may change the thread's
+            return evaluated(value, self._paths, self._failures)
 
     def _fields(self, name: str, stored: Any) -> Any:
         """The indexed part of a stored value, or `...` if that cannot be read."""

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from copy import deepcopy
+from decimal import Context, getcontext, localcontext
 from functools import wraps
 from typing import Any, Final
 
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
@@ -58,7 +60,8 @@ def _checked(
     step, table = release.shape.steps[field], release.tables.get(field)
     if not isinstance(table, TimerTable):
         form = release.part_of(field).form_of(field)
-        return step if is_replayed else step._replace(function=keeping_names(step, form))
+        function = _within(release.machine._work.decimals, keeping_names(step, form))
+        return step if is_replayed else step._replace(function=function)
 
     def convert(old: Timer) -> Timer:
         found = release.timer_losses(old.command, stored)
@@ -69,7 +72,19 @@ def _checked(
             raise CommandError(f"{found[0]}; {advice}")
         return table.checked(new)
 
-    return step._replace(function=wraps(step.function)(convert))
+    function = _within(release.machine._work.decimals, wraps(step.function)(convert))
+    return step._replace(function=function)
+
+
+def _within(decimals: Context, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """Like a command, it gets its own decimal context. Its `prec = 4` must round nobody else."""
+
+    @wraps(function)
+    def run(value: Any) -> Any:
+        with localcontext(decimals):
+            return function(value)
+
+    return run
 
 
 class Migration:
@@ -280,7 +295,9 @@ class Migration:
                 fields.changes[name] = converted(step, form, stored, fields.title, step.source)
         try:
             if self.release.runs_migrate(self.source):
-                machine.migrate(self.source)
+                is_replayed = self._transaction.store.level < LEVEL_MIN
+                decimals = getcontext() if is_replayed else self._transaction.decimals
+                _within(decimals, machine.migrate)(self.source)
             if isinstance(self._transaction.waited, TryAgain):  # `migrate` has caught it
                 raise self._transaction.waited
         except (MemoryError, Interrupted, TooManyItems):

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass, replace
 from datetime import datetime, time, timezone
-from decimal import Decimal
+from decimal import Decimal, getcontext, localcontext
 from enum import Enum, Flag, IntEnum
 from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import create_model
 
-from pyraft_fast import Machine, Timer, Timers, converts, read, write
+from pyraft_fast import Index, Machine, Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
@@ -227,6 +227,37 @@ def test_going_forward_again_after_a_step_back_needs_its_own_converter() -> None
             cluster.upgrade(Again)
         cluster.upgrade(Advised)
         assert cluster[Advised].add(0) == 500
+
+
+def test_a_converter_keeps_its_decimal_context_to_itself() -> None:
+    def careless(value):
+        result = value * 100
+        getcontext().prec = 4
+        return result
+
+    before = holding(Decimal, Decimal("12345.67"))
+    before(lambda m: m.t.update(b=Decimal("12345.67")))
+    with localcontext():
+        after = converting(before, Decimal, Decimal, careless)
+    assert after(lambda m: [*map(str, m.t.values())]) == ["1234567.00"] * 2
+
+
+@dataclass
+class Reading:
+    kwh: Decimal
+
+    @property
+    def cost(self) -> Decimal:
+        return self.kwh * 2
+
+
+def test_an_indexed_property_ignores_the_decimal_context_of_its_thread() -> None:
+    run = Bench(machine({"t": dict[str, Reading]}, {"by_cost": Index("t", "cost")}))
+    run(lambda m: m.by_cost.count())
+    with localcontext() as context:
+        context.prec = 2
+        run(lambda m: m.t.update(a=Reading(Decimal("49.8"))))
+    assert run(lambda m: m.by_cost.count(Decimal(100))) == 0
 
 
 def timed(kind, body=(), since=0, **options):
