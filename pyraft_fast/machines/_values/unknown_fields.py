@@ -112,6 +112,7 @@ class UnknownFields:
         self.unfetched: set[Any] = set()  # the places that the write has only assigned to
         self._by_object: dict[int, Record] = {}
         self._by_contents: dict[Any, list[Record]] = defaultdict(list)
+        self._as_fetched: list[tuple[Record, Any]] = []  # with contents that may have changed since
 
     def note(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
         """Remember the objects in a value that was just made from these decoded data."""
@@ -120,7 +121,18 @@ class UnknownFields:
             self.by_place[place] = records
         for record in records:
             self._by_object[id(record.value)] = record
-            self._by_contents[record.contents].append(record)
+            self._by_contents[contents := record.contents].append(record)
+            self._as_fetched.append((record, contents))
+
+    def _alike(self, record: Record) -> list[Record]:
+        """The objects with its contents. Its original may have been changed before the copy."""
+        if (wanted := record.contents) not in self._by_contents:
+            pending, self._as_fetched = self._as_fetched, []
+            for one, fetched in pending:
+                with suppress(ValidationError, TypeError, ValueError, OverflowError):  # not valid
+                    if (contents := one.contents) != fetched:
+                        self._by_contents[contents].append(one)
+        return self._by_contents.get(wanted, [])
 
     def note_plain(self, form: ValueType, value: Any) -> None:
         """Remember the objects of a value that had no unknown fields, and may have changed."""
@@ -159,7 +171,7 @@ class UnknownFields:
         `parent` is the source of the record that contains it. `before` are those of the same place.
         """
         is_item = before and not (record.path or before[0].path)
-        alike = self._by_contents.get(record.contents, [])
+        alike = self._alike(record)
         if is_item and before[0].codec.cls is record.codec.cls:
             is_copy = is_unfetched and len(alike) == 1 and alike[0].is_original_of(record)
             return alike[0] if is_copy else before[0]

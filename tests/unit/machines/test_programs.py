@@ -33,6 +33,7 @@ def test_a_timer_keeps_a_field_that_its_leader_does_not_know() -> None:
         ["m.log[0] = R('bob')"],
         ["m.log = deepcopy(m.log)", "m.log.append(m.log.pop(1))"],
         ["m.a['a'] = deepcopy(m.log[1])"],
+        ["one = m.log.pop(1)", "one.name = 'eva'", "m.a['a'] = deepcopy(one)"],
         ["m.log.append(R('ann'))"],
         ["m.timers.after(3, key='0').put('a', m.log[1])"],
     ],
