@@ -10,6 +10,7 @@ import os
 from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._limits import CLIENTS_MAX
 from pyraft_fast._server.cluster.roles import LETTERS, REMOVED
 from pyraft_fast._server.host import Host
@@ -116,6 +117,8 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         return found
     shard, consensus = service.shard, service.link.process
     role, stats, status = shard.role, service.front.stats, service.status
+    if service.readiness.is_consensus_stuck:  # the others have given up on this node by now
+        role = RoleStatus(role.role.replace("leader", "follower"), role.term, "", "", False)
     wal, members = dict(status.get("wal", {})), known_members(service)
     found.update(
         run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],

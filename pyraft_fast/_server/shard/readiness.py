@@ -83,9 +83,14 @@ class Readiness:
             return "the node has just started, and votes only after an election timeout"
         return "too many writes are queued" if self._proposer.full else ""
 
+    @property
+    def is_consensus_stuck(self) -> bool:
+        """Whether that process has been silent for seconds, so its last status is outdated."""
+        return self._unanswered > STUCK_SECONDS and not self._gate.loading
+
     def _why_stuck(self) -> str:
         """A leader may go on without its own disk, until another node stops."""
-        if self._unanswered > STUCK_SECONDS and not self._gate.loading:
+        if self.is_consensus_stuck:
             return "the node's consensus process does not answer"
         if self._unsynced < STUCK_SECONDS:
             return ""

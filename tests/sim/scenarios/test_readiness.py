@@ -128,3 +128,16 @@ def test_a_node_that_gets_no_entries_does_not_claim_to_replay(cluster: Cluster) 
     assert "the leader cannot hear it" in service.readiness.why_not()
     service.readiness.second_passed(status | {"last": 500, "stable": 500})
     assert "replaying its log" in service.readiness.why_not()
+
+
+def test_a_node_whose_consensus_is_stuck_does_not_claim_to_lead(cluster: Cluster) -> None:
+    node = cluster.leader()
+    cluster.pause(node, which="consensus")
+    cluster.run(6)
+    assert [node.info[name] for name in ("role", "leader_nid", "serving")] == [
+        "follower",
+        "",
+        False,
+    ]
+    cluster.resume(node)
+    cluster.wait_ready(node)
