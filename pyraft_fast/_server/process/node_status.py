@@ -49,6 +49,14 @@ def _links(settings: Settings) -> str:
     return ",".join([*shown, "tls"] if settings.tls_cluster else shown) or "open"
 
 
+def _role(service: NodeService) -> RoleStatus:
+    """If consensus is stuck, the other nodes have long given up on this one."""
+    role = service.shard.role
+    if service.readiness.is_consensus_stuck:
+        return RoleStatus(role.role.replace("leader", "follower"), role.term, "", "", False)
+    return role
+
+
 def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
     """Return the role to display: a learner that is never promoted is an observer."""
     if role == "learner" and any(m.nid == nid and m.role == "observer" for m in members):
@@ -116,9 +124,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     if service is None:
         return found
     shard, consensus = service.shard, service.link.process
-    role, stats, status = shard.role, service.front.stats, service.status
-    if service.readiness.is_consensus_stuck:  # the others have given up on this node by now
-        role = RoleStatus(role.role.replace("leader", "follower"), role.term, "", "", False)
+    role, stats, status = _role(service), service.front.stats, service.status
     wal, members = dict(status.get("wal", {})), known_members(service)
     found.update(
         run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
