@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_refused
+from tests.sim.machine import Machine
 
 
 class Logins(Kind):
@@ -47,14 +50,22 @@ class Logins(Kind):
         # A change without an answer may still take effect after a later one.
         revoked = {*self.acknowledged[:-1], *self.refused}
         for machine in self.simulation.members():
-            line = self.lines.dial(machine)
-            await line.send("get", "clerk:count")  # it has caught up
-            accepted = [
-                one for one in self.passwords if await line.send("auth", self.user, one) == "OK"
-            ]
-            line.leave()
+            accepted = await self._accepted(machine)
             self.require(accepted or not self.acknowledged, "a user is not lost", machine.nid)
             self.require(not revoked & {*accepted}, "a revoked password fails", machine.nid)
+
+    async def _accepted(self, machine: Machine) -> list[str]:
+        """The passwords that a node takes. A rollout may restart it meanwhile."""
+        while True:
+            line = self.lines.dial(machine)
+            await line.send("get", "clerk:count")  # it has caught up
+            answers = {one: await line.send("auth", self.user, one) for one in self.passwords}
+            line.leave()
+            if all(str(answer).startswith(("OK", "WRONGPASS")) for answer in answers.values()):
+                return [one for one, answer in answers.items() if answer == "OK"]
+            await asyncio.sleep(0.05)
+            while machine.is_told_to_stop or not machine.is_up:
+                await asyncio.sleep(0.05)
 
     def judge(self) -> None:
         self.require("forbidden" not in self.data(), "a user's rules hold, also in scripts")
