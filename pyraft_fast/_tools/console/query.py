@@ -53,16 +53,18 @@ def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
 def ask_any(named: ParsedAddresses, *words: Any) -> tuple[Address, Any]:
     """Return the first listed node that answers, and its reply. A removed one may only refuse."""
     *earlier, last = named.members
-    errors: list[RaftException] = []
+    refusal: RaftException | None = None
     for member in earlier:
         try:
             return member, ask(named, member, *words)
+        except NoAnswer:
+            continue
         except RaftException as error:
-            errors.append(error)
+            refusal = refusal or error
     try:
         return last, ask(named, last, *words)
     except NoAnswer as error:
-        for refusal in (one for one in errors if not isinstance(one, NoAnswer)):
+        if refusal is not None:
             raise refusal from None
         text = f"{error}, or at {', '.join(map(str, earlier))}" if earlier else str(error)
         if ",".join(str(member.port) for member in named.members) == DEV_PORTS:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from copy import deepcopy
 from decimal import Context, getcontext, localcontext
-from functools import wraps
+from functools import cache, partial, wraps
 from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
@@ -58,13 +58,17 @@ def _checked(
 ) -> FieldMigration:
     """The step for a field. A converter of timers must return calls that their writes accept."""
     step, table = release.shape.steps[field], release.tables.get(field)
+    decimals = release.machine._work.decimals
     if not isinstance(table, TimerTable):
+        if is_replayed:
+            return step
         form = release.part_of(field).form_of(field)
-        function = _within(release.machine._work.decimals, keeping_names(step, form))
-        return step if is_replayed else step._replace(function=function)
+        return step._replace(function=_within(decimals, keeping_names(step, form)))
+
+    losses_of = cache(partial(release.timer_losses, stored=stored))
 
     def convert(old: Timer) -> Timer:
-        found = release.timer_losses(old.command, stored)
+        found = losses_of(old.command)
         before = deepcopy(old) if found else None  # the converter may change it in place
         new = step.function(old)
         if found and new is old and new == before:
@@ -72,8 +76,7 @@ def _checked(
             raise CommandError(f"{found[0]}; {advice}")
         return table.checked(new)
 
-    function = _within(release.machine._work.decimals, wraps(step.function)(convert))
-    return step._replace(function=function)
+    return step._replace(function=_within(decimals, wraps(step.function)(convert)))
 
 
 def _within(decimals: Context, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
