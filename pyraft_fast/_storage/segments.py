@@ -161,10 +161,11 @@ def damaged(path: str, offset: int, reason: str) -> DamagedFile:
         f"{path} is damaged at offset {offset}: {reason}. The node may have acknowledged what is "
         "lost here, so it must stop. Check the disk, and whether files from an older copy were "
         "mixed in; `pyraft-fast dump` shows their content. If no other node has the data, keep the "
-        "files: `pyraft-fast restore FOLDER` says how to save what came before the damage. "
-        "Otherwise move all files of this node out of its folder and start it again with -e: the "
-        "cluster takes it back as a new member and gives it all data. Do not put back an old copy: "
-        "it would lack the votes cast since then."
+        "files: `pyraft-fast restore FOLDER` says how to save what came before the damage. Ask it "
+        "on every node, and take the one that reaches the latest entry. Otherwise move all files "
+        "of this node out of its folder and start it again with -e: the cluster takes it back as a "
+        "new member and gives it all data. Do not put back an old copy: it would lack the votes "
+        "cast since then."
     )
 
 

@@ -13,7 +13,7 @@ import pytest
 
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import StartError
-from tests.e2e.cluster import WAIT_SECONDS, Node, eventually
+from tests.e2e.cluster import WAIT_SECONDS, Cluster, Node, eventually
 
 
 def filled(node: Node, *flags: str) -> Node:
@@ -82,6 +82,28 @@ def test_a_node_whose_log_is_truncated_saves_its_data_and_stops(
     tool("restore", saved, "-i", 2, "--dir", heir.folder)
     heir.start()
     eventually(lambda: heir.client().get("before"), what=heir.text)
+
+
+@pytest.mark.long
+def test_the_advice_saves_every_write_when_all_logs_are_truncated(
+    three: Cluster, nodes: Callable[..., Node]
+) -> None:
+    three.leader().client().set("before", 1)
+    behind = three.follower()
+    eventually(lambda: behind.client().get("before"), what=behind.text)
+    others = [node for node in three.running() if node is not behind]
+    os.truncate(next(behind.folder.glob("*.log")), 0)
+    ends_with(behind, "the one whose name ends in the highest index")
+    eventually(lambda: others[0].client().set("after", 1), what=three.tails)
+    for node in others:
+        os.truncate(next(node.folder.glob("*.log")), 0)
+    for node in others:
+        ends_with(node, "has truncated")
+    saved = [path for node in (behind, *others) for path in node.folder.glob("*.dat")]
+    heir, latest = nodes("4"), max(saved, key=lambda path: int(path.stem.rpartition("_")[2]))
+    tool("restore", latest, "-i", 4, "--dir", heir.folder)
+    heir.start()
+    eventually(lambda: heir.client().exists("before", "after") == 2, what=heir.text)
 
 
 @pytest.mark.long

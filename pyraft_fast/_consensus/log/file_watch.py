@@ -153,7 +153,8 @@ class FileWatch:
             await asyncio.sleep(CHECK_SECONDS)
         return (
             f"{error}; {saved}. If other nodes have the data, empty the folder and start the node "
-            f"with -e. Otherwise `pyraft-fast restore` a snapshot into an empty folder. {ADVICE}"
+            "with -e. Otherwise compare the snapshots of all nodes, and `pyraft-fast restore` the "
+            f"one whose name ends in the highest index into an empty folder. {ADVICE}"
         )
 
 
