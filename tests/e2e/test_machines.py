@@ -221,6 +221,7 @@ def test_a_write_that_is_slower_than_the_timeout_runs_once_and_is_answered(tmp_p
 
 
 STOPPING = """
+import os, signal
 from pyraft_fast import Machine, Timers, raft, read, write
 
 class Seats(Machine):
@@ -232,7 +233,7 @@ class Seats(Machine):
 
     @write
     def release(self) -> None:
-        node.shutdown()
+        {stop}
         raise KeyError("a")
 
     @read
@@ -245,8 +246,9 @@ raise SystemExit(node.run())
 
 
 @pytest.mark.long
-def test_a_timer_that_stops_its_node_costs_no_other(tmp_path: Path) -> None:
-    (tmp_path / "stopping.py").write_text(STOPPING)
+@pytest.mark.parametrize("stop", ["node.shutdown()", "os.kill(os.getpid(), signal.SIGTERM)"])
+def test_a_timer_that_stops_its_node_costs_no_other(tmp_path: Path, stop: str) -> None:
+    (tmp_path / "stopping.py").write_text(STOPPING.format(stop=stop))
     with cluster(tmp_path, 3, *PATIENT, program=[str(tmp_path / "stopping.py")]) as made:
         with made.follower().client() as client:
             client.execute_command("seats.hold")

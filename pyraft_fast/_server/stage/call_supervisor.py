@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import logging
 import os
+import signal
 import traceback
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
@@ -49,6 +50,7 @@ NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
 LONG_CALL_MS: Final = 1000  # after which another node's call is logged
 STUCK_READ_MS: Final = 3000  # less than a client waits before it tries the next node
+STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
 
 
@@ -67,6 +69,7 @@ class CallSupervisor:
         self._names: dict[str, str] = {}
         self._sandbox: Sandbox | None = None  # it has seen every call so far
         self._log_at = 0.0
+        self._pid = os.getpid()
         self._is_forked = False  # by the write that is running
         self._stuck_reads: dict[str, tuple[CallId, float]] = {}  # by node, with their expiry
         self._crashed_reads: dict[str, CallId] = {}  # by node
@@ -106,6 +109,13 @@ class CallSupervisor:
         if self.watchdog.command:
             self.suspects.convict(call_mark.read_mark(self._mark)[1][:2], is_endless=False)
             self.second_passed()
+
+    def _signalling(self, pid: int, number: int) -> None:
+        """So does a signal to its own process, or to its parent, such as a web server's master."""
+        if number in STOP_SIGNALS and abs(pid) in (0, os.getpid(), os.getppid(), os.getpgrp()):
+            if os.getpid() != self._pid:  # the parent of a child is the node
+                os._exit(128 + number)
+            self.shutdown_asked()
 
     # Other nodes
 
@@ -155,7 +165,7 @@ class CallSupervisor:
     def begin(self, goes_on: bool) -> None:
         """Some calls follow, and then `end`. With `goes_on`, they are the rest of a batch."""
         self.watchdog.begin(True, goes_on)
-        report_crashes(self._mark)
+        report_crashes(self._mark, self._signalling)
 
     def end(self) -> None:
         report_crashes(None)
@@ -186,7 +196,7 @@ class CallSupervisor:
         if self.suspects.known and self.suspects.trial_of(call_id, 0) is not None:
             return NotImplemented
         self.watchdog.begin(False)
-        report_crashes(self._mark)
+        report_crashes(self._mark, self._signalling)
         try:
             return self._run_here(call_id, run, words)
         except Interrupted as error:

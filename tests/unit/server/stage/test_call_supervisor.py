@@ -24,6 +24,7 @@ from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually, service
 
 ANSWER = threading.Event()
+NODE_PID = os.getpid()
 POOL = ThreadPoolExecutor(1)
 
 
@@ -45,6 +46,10 @@ class Photos(Machine):
             faulthandler.disable()
             resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
             ctypes.string_at(0)
+        elif how == "stop":
+            os.kill(NODE_PID, signal.SIGHUP)
+        elif how == "probe":
+            os.kill(NODE_PID, 0)
         elif how == "pool":
             POOL.submit(int).result()
         elif how == "raise":
@@ -111,6 +116,19 @@ def test_calls_in_a_child_build_on_each_other_and_survive_one_that_crashes(node)
         assert "KeyError: 'b'" in raised
         assert crashed == "-ERR photos.add crashed its process (signal SIGSEGV); nothing changed"
         assert client.ask("photos.show") == [["a", 3, 1]]
+
+
+def test_a_write_that_tells_its_process_to_stop_does_so_only_once(node):
+    received = []
+    before = signal.signal(signal.SIGHUP, lambda *_: received.append(1))
+    try:
+        with node.client() as client:
+            assert client.ask("photos.add a probe", "photos.add a stop") == [os.getpid()] * 2
+            eventually(lambda: received)
+            assert "crashed its process" in client.ask("photos.add b stop")
+            assert client.ask("photos.show") == [["a", 2, 0]] and received == [1]
+    finally:
+        signal.signal(signal.SIGHUP, before)
 
 
 def test_a_child_that_keeps_the_gil_is_ended_at_the_limit(node):
