@@ -18,6 +18,7 @@ from pyraft_fast.machines._values.codecs import ANSWER, ENCODE, STORE, MapCodec,
 from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType, too_large
 
 SHARED: Final = "root", "codec", "kind", "title", "declared", "traits", "classes", "is_simple"
+UNFOLDED: Final = Purpose("stored", "zones", "no folds")
 LIMITED: Final = Purpose("stored", "zones", "limits")
 
 
@@ -87,7 +88,7 @@ class Level4ValueType(ValueType):
             return ValueType.keep(self, value, before, has_limits)
         traits = self.traits
         lowers = self._is_unusual or self._has_hooks or traits.has_sets or traits.has_zones
-        stored = plain.encode(self.root.lower(value, ENCODE) if lowers else value)
+        stored = plain.encode(self.root.lower(value, UNFOLDED) if lowers else value)
         if stored == before:
             return stored
         if len(stored) > ITEM_BYTES_MAX:
@@ -95,7 +96,7 @@ class Level4ValueType(ValueType):
         if lowers:
             self._verify(stored)
         elif not _equal(self._decode(stored), value):  # a subclass, a NaN, or a set in a list
-            stored = plain.encode(self.root.lower(value, ENCODE))
+            stored = plain.encode(self.root.lower(value, UNFOLDED))
         stored = self.completed(stored) if has_limits else stored
         if has_limits and stored != before:
             self.root.lower(value, LIMITED)

@@ -63,6 +63,7 @@ class Purpose:
         self.is_strict = "strict" in rules  # types must fit
         self.has_limits = "limits" in rules  # constraints must hold
         self.has_zones = "zones" in rules  # times keep the names of their zones
+        self.has_folds = self.has_zones and "no folds" not in rules  # see `leaves.FOLDED`
         self.is_key = "key" in rules  # equal values get the same spelling
         self.is_call = "call" in rules  # the data are words of a command
         self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it
@@ -216,6 +217,8 @@ class Scalar(Codec):
             if value.tzinfo is not None and value.tzinfo is not UTC and datetime in self._classes:
                 data = leaves.lower_datetime(value, purpose.has_zones, purpose.is_key)
                 is_own = False  # its zone must be one that can be looked up
+            elif value.fold and value.tzinfo is None and purpose.has_folds and is_own:
+                data = value.isoformat(leaves.FOLDED)
         elif isinstance(value, Decimal):
             if value.is_nan() and not purpose.is_answer:
                 raise TypeError("Decimal('NaN') is refused, because comparing it raises an error")
@@ -249,8 +252,11 @@ class Scalar(Codec):
         if (kind is str or kind is int) and data in self._members:
             return self._members[data]
         if kind is str:
-            if purpose.has_zones and datetime in self._classes and data.endswith("]"):
-                return leaves.lift_zoned(data)
+            if datetime in self._classes:
+                if purpose.has_zones and data.endswith("]"):
+                    return leaves.lift_zoned(data)
+                if data[10:11] == leaves.FOLDED and not purpose.is_text:
+                    return leaves.lift_folded(self._decode(encode(data)))
             if purpose.is_answer and bytes in self._classes:  # it came over a connection
                 return data.encode("utf-8", "surrogateescape")
             if Decimal in self._classes and not purpose.is_text:

@@ -6,10 +6,14 @@ from collections.abc import Iterable
 from datetime import datetime, time, timezone
 from decimal import Decimal
 from enum import Enum, Flag
-from typing import Any, cast
+from typing import Any, Final, cast
 from zoneinfo import ZoneInfo
 
 import msgspec
+
+# In place of the "T" in a time without a zone whose `fold` is 1, as `datetime.now()` gives when
+# summer time ends. RFC 3339 allows it, so earlier releases read the same time without its fold.
+FOLDED: Final = "t"
 
 
 def lower_datetime(value: datetime, names_zone: bool, is_key: bool) -> Any:
@@ -31,6 +35,11 @@ def lift_zoned(text: str) -> datetime:
         return datetime.fromisoformat(clock).replace(tzinfo=ZoneInfo(key), fold=int(fold))
     except (ValueError, LookupError, OSError):
         raise msgspec.ValidationError(f"{text!r:.100} is not a time in a known time zone") from None
+
+
+def lift_folded(value: Any) -> Any:
+    """Give a decoded time without a zone its `fold` back."""
+    return value.replace(fold=1) if type(value) is datetime and value.tzinfo is None else value
 
 
 def check_time(value: time) -> None:

@@ -9,6 +9,7 @@ import dataclasses
 import dis
 import inspect
 import logging
+import traceback
 from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
@@ -176,11 +177,18 @@ def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
     has_setters = dataclasses.is_dataclass(cls) and any(
         hasattr(one, "__set__") and not inspect.ismemberdescriptor(one) for one in declared
     )
-    if has_setters or (issubclass(cls, msgspec.Struct) and post_init_of(cls)):
+    if has_setters:
         checks.append(partial(_check_rebuilt, rebuilder(cls), names))
+    if issubclass(cls, msgspec.Struct) and post_init_of(cls):
+        checks.append(partial(_check_struct, names))
     if constants := _constants_of(cls):
         checks.append(partial(_check_constants, constants))
     return tuple(checks)
+
+
+def _check_struct(names: list[str], value: Any) -> None:
+    """Run its hook on a copy."""
+    type(value)(**copy.deepcopy({name: getattr(value, name) for name in names}))
 
 
 def _check_rebuilt(rebuild: Any, names: list[str], value: Any) -> None:
@@ -279,7 +287,14 @@ def _rebuild_derived(cls: Any, derive: Any, fields: dict[str, Any]) -> Any:
 
 
 def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
-    made = cls(**copy.deepcopy(fields))  # a struct cannot be made without its hook
+    """A struct cannot be made without its hook, which may refuse what it once accepted."""
+    try:
+        made = cls(**copy.deepcopy(fields))
+    except Exception as error:  # as for a date that must lie ahead; the hook's frame has the object
+        frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
+        found = (one for frame in frames for one in frame.f_locals.values() if type(one) is cls)
+        if (made := copy.copy(next(found, None))) is None:
+            raise
     assign = msgspec.structs.force_setattr if is_frozen(cls) else setattr
     for name, value in fields.items():
         assign(made, name, value)

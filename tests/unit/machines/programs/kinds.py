@@ -58,6 +58,7 @@ SIMPLE: Final = {  # the annotation, and then the values
     "time": ["time", "time.min", "time.max", "time(12, 30)"],
     "timedelta": ["timedelta", "timedelta(0)", "-timedelta.resolution", "timedelta(99999, 1, 1)"],
     "naive": ["datetime", "datetime.min", "datetime.max", "datetime(2026, 1, 1)"],
+    "folded": ["datetime", "datetime(2026, 10, 25, 2, 30, fold=1)", "datetime(2026, 10, 25, 2)"],
     "offset": [
         "datetime", "datetime(1969, 12, 31, 23, 59, 59, 999999, UTC)",
         "datetime(2026, 1, 1, tzinfo=timezone(timedelta(minutes=330)))",
@@ -75,7 +76,7 @@ SIMPLE: Final = {  # the annotation, and then the values
     "any": ["Any", "None", "True", "1.5", "'1'", "[1, {'a': [None]}]"],
 }  # fmt: skip
 # A key keeps only the offset of a named zone, and Any may hold a list.
-KEYS: Final = [form for form in SIMPLE if form not in ("zoned", "any")]
+KEYS: Final = [form for form in SIMPLE if form not in ("zoned", "folded", "any")]
 SORTABLE: Final = [form for form in SIMPLE if form != "any"]
 RECORDS: Final = {
     "dataclass": "@dataclass\nclass {}:",

@@ -124,6 +124,26 @@ def test_code_that_runs_at_every_load_cannot_spoil_a_stored_value() -> None:
     assert run(lambda m: (m.accounts[1].balance, m.money.cents)) == (5, 100)
 
 
+@pytest.mark.parametrize("frozen", [False, True])
+def test_a_stored_struct_stays_readable_when_its_check_stops_holding(frozen) -> None:
+    today = [1]
+
+    class Concert(Struct, frozen=frozen):
+        day: int
+
+        def __post_init__(self):
+            if self.day < today[0]:
+                raise ValueError("in the past")
+
+    run = Bench(machine({"t": dict[int, Concert]}))
+    run(lambda m: m.t.update({1: Concert(1), 2: Concert(3)}))
+    today[0] = 2
+    assert run(lambda m: [one.day for one in m.t.values()]) == [1, 3]
+    with pytest.raises(CommandError, match="in the past"):
+        run(lambda m: m.t.update({3: {"day": 1}}))
+    assert run(lambda m: m.t.pop(1).day) == 1
+
+
 def test_the_log_names_a_key_that_a_typed_dict_does_not_store(caplog) -> None:
     run = Bench(machine({"t": dict[int, Line]}))
     run(lambda m: m.t.update({1: {"item": "pen"}}))

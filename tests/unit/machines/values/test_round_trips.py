@@ -56,3 +56,29 @@ def test_a_stored_time_keeps_its_named_zone() -> None:
     run = Bench(machine({"times": list[dt.datetime]}))
     run(lambda m: setattr(m, "times", [twice]))
     assert run(lambda m: repr(m.times)) == repr([twice])
+
+
+def test_a_time_without_a_zone_keeps_its_fold() -> None:
+    class Clock(Machine):
+        times: list[dt.datetime]
+
+        @write
+        def note(self, time: dt.datetime) -> None:
+            self.times.append(time)
+
+        @write
+        def last(self) -> dt.datetime | None:
+            return self.times[-1]
+
+    twice = dt.datetime(2026, 10, 25, 2, 30, fold=1)
+    with Cluster(Clock, nodes=1) as cluster:
+        cluster[Clock].note(twice)
+        assert repr(cluster[Clock].last()) == repr(twice)
+        assert cluster.command("clock.last") == "2026-10-25T02:30:00"
+
+
+@pytest.mark.parametrize(("level", "fold"), [(4, 0), (5, 1)])
+def test_an_entry_of_level_4_stores_no_fold(level: int, fold: int) -> None:
+    run = Bench(machine({"times": list[dt.datetime]}), level=level)
+    run(lambda m: m.times.append(dt.datetime(2026, 10, 25, 2, 30, fold=1)))
+    assert run(lambda m: m.times[0].fold) == fold
