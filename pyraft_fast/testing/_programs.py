@@ -118,7 +118,14 @@ class ProgramCode(MutableMapping[str, Any]):
     def add(self, kind: type[Machine]) -> None:
         """Add a machine to all nodes."""
         if kind not in self.machines:
+            name = getattr(kind, "machine_name", None)
             for node in self._nodes:
+                if kind not in node.machines and name in node.machines.versions.lineages:
+                    raise ConfigError(
+                        f"this class and one that the cluster runs are both called {name!r}: call "
+                        f"cluster.upgrade({kind.__name__}) to replace that one, or give this one "
+                        f"another name, as in class {kind.__name__}(Machine, name='other')"
+                    )
                 node.machines.add(kind)
             self.machines.append(kind)
 

@@ -33,6 +33,7 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
                 if words[3] == "switched":
                     store.agree(store.agreement._replace(level=level))
                     changes += _migration(lineage)
+                    notes += (lineage.next or lineage.newest).unconverted()
                 machines.apply(None, words)
         except CommandError as error:
             refused.append(str(error))

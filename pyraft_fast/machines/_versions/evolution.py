@@ -21,6 +21,7 @@ from pyraft_fast.machines._versions.schema import (
 
 KEYS: Final = ".keys()"
 KEEP: Final = " (keep any limits and validators in that annotation)"  # a schema has none
+RENAMED: Final = "If it was renamed"
 WRAPPED: Final = "NewType of "
 PYTHON_NAMES: Final = {
     "str", "int", "float", "bool", "bytes", "None", "Any", "Decimal", "UUID", "datetime", "date",
@@ -130,7 +131,7 @@ class Evolution:
         if gone > 1 or fitting[1:]:
             advice = f"give its new name `Stored({stored})`; if {own} is a new field"
         loss = f"{where}{part} is stored, but no longer declared"
-        self.losses.append(f"{loss}. If it was renamed, {advice}, `{apart}`{KEEP}")
+        self.losses.append(f"{loss}. {RENAMED}, {advice}, `{apart}`{KEEP}")
         return other
 
     def bring_back(self, path: str, new: Type) -> None:

@@ -19,6 +19,7 @@ from pyraft_fast.machines._classes.timers import Timer, TimerTable, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted, keeping_names
+from pyraft_fast.machines._versions.evolution import RENAMED
 from pyraft_fast.machines._versions.lineage import Lineage, Release
 from pyraft_fast.machines._versions.schema import (
     TABLE,
@@ -226,20 +227,29 @@ class Migration:
                     f"Write drops=[{min(old - new)!r}] instead"
                 )
 
-    def _remedy(self, name: str, loss: str) -> str:
-        """Advice for a field whose data the new class cannot read."""
+    def _with_advice(self, name: str, loss: str) -> str:
+        """The refusal for a field whose data the new class cannot read."""
+        attribute = self.release.shape.attribute(name)
+        if name in self.release.schema and RENAMED in loss:  # or 2 minutes would be 2 seconds
+            convert = f"If its unit or meaning has changed, write a @converts({attribute!r})."
+            return loss.replace(RENAMED, f"{convert} {RENAMED}")
+        if "Stored(missing=" in loss:
+            return f"{loss}, or compute it with a @converts({attribute!r})"
+        if "Stored(" in loss:
+            return loss
         if name not in self.release.schema:
-            return f"carry it over with @converts, or delete all of it with drops=[{name!r}]"
+            dropping = f"delete all of it with drops=[{name!r}]"
+            return f"{loss}; carry it over with @converts, or {dropping}"
         if loss.startswith(f"{name}.keys()") and name in self.release.tables:
             return (
-                f"keep {name} as it was, fill a dict with another name from it in `migrate`, and "
-                f"delete the old one with drops=[{name!r}]"
+                f"{loss}; keep {name} as it was, fill a dict with another name from it in "
+                f"`migrate`, and delete the old one with drops=[{name!r}]"
             )
-        is_table, name = name in self.release.tables, self.release.shape.attribute(name)
-        how = f"call self.{name}.clear()" if is_table else f"set self.{name}"
+        is_table = name in self.release.tables
+        how = f"call self.{attribute}.clear()" if is_table else f"set self.{attribute}"
         return (
-            f"keep the data with a @converts({name!r}) that returns the new type. To discard all "
-            f"of {name} instead, {how} in `migrate`"
+            f"{loss}; keep the data with a @converts({attribute!r}) that returns the new type. To "
+            f"discard all of {attribute} instead, {how} in `migrate`"
         )
 
     def run(self, items_max: int, commits: bool = True, is_alone: bool = False) -> None:
@@ -327,13 +337,8 @@ class Migration:
                     )
                 else:
                     is_replaced = _is_replaced(fields, name)
-                if not is_replaced and "Stored(missing=" in loss:
-                    attribute = self.release.shape.attribute(name)
-                    raise CommandError(f"{loss}, or compute it with a @converts({attribute!r})")
                 if not is_replaced:
-                    raise CommandError(
-                        loss if "Stored(" in loss else f"{loss}; {self._remedy(name, loss)}"
-                    )
+                    raise CommandError(self._with_advice(name, loss))
 
     def _check_timers(self) -> None:
         """Refuse to let a timer's 50 euros arrive at a write that takes cents now."""

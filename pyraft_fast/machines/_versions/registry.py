@@ -122,6 +122,8 @@ class Registry(MachineVersions):
             for name, lineage in self.lineages.items()
             if lineage.next and lineage.newest.repeats_migrate
         ]
+        due = [lineage.next for lineage in self.lineages.values() if lineage.next]
+        found += [warning for release in due for warning in release.unconverted()]
         return found + [
             f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
             "assign it in a write or in `migrate`"

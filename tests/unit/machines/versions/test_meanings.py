@@ -1,7 +1,7 @@
 """A stored value or a waiting timer keeps its meaning in a later release, or that is refused."""
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, make_dataclass, replace
 from datetime import datetime, time, timezone
 from decimal import Decimal, getcontext, localcontext
 from enum import Enum, Flag, IntEnum
@@ -12,6 +12,7 @@ import pytest
 from pydantic import create_model
 
 from pyraft_fast import Index, Machine, Timer, Timers, converts, read, write
+from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
@@ -390,3 +391,28 @@ def test_a_migrate_that_would_never_run_is_refused() -> None:
 
     with pytest.raises(ConfigError, match="make it a plain method"):
         release(holding(int, 1), {"t": dict[str, int]}, {"migrate": migrate})
+
+
+def with_archive(kind, *converted: str) -> Bench:
+    """Version 2 of a machine with euros in `t` and `archive`. It converts some of them to cents."""
+    old = account()
+    before = Bench(machine(dict.fromkeys(("t", "archive"), dict[str, old]))).migrate()
+    before(lambda m: (m.t.update(a=old(2)), m.archive.update(a=old(2))))
+    convert = typed(lambda value: kind(value.cents * 100), value=old)
+    body = {f"to_{name}": converts(name)(convert) for name in converted}
+    return release(before, dict.fromkeys(("t", "archive"), dict[str, kind]), body)
+
+
+def test_a_migration_that_forgets_a_dict_is_told_of_converters_before_renaming() -> None:
+    new = make_dataclass("Account", [("mills", int, 0)])
+    with pytest.raises(CommandError, match=r"@converts\('archive'\)\. If it was renamed"):
+        with_archive(new, "t").migrate()
+    assert with_archive(new, "t", "archive").migrate()(lambda m: m.archive["a"].mills) == 200
+
+
+def test_a_dict_that_keeps_the_old_unit_of_a_converted_class_is_reported() -> None:
+    forgetful = with_archive(account(), "t")
+    (warning,) = forgetful.versions.warnings()
+    assert warning.startswith("m.archive has no converter, but holds Account like t")
+    assert forecast(forgetful.store, forgetful.versions, {})["warnings"] == [warning]
+    assert not with_archive(account(), "t", "archive").versions.warnings()
