@@ -125,7 +125,7 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "timer-crashes-for-ever",
         "a timer that has crashed its node runs unguarded on the next",
-        (f"{SUPERVISOR}._id_of", 'return f"the timer for {name}", checksum', "return '', 0"),
+        (f"{SUPERVISOR}._id_of", "return TIMER_FOR + name, checksum", "return '', 0"),
         seeds=8,
     ),
     bug(

@@ -35,6 +35,7 @@ from pyraft_fast._server.stage.suspects import (
     ENDLESS_LIMIT_SECONDS,
     GUILTY_COMMAND_SECONDS,
     REPORT_SECONDS_MAX,
+    TIMER_FOR,
     CallId,
     Suspects,
     Trial,
@@ -240,9 +241,9 @@ class CallSupervisor:
         if self._executor.is_timer(words):
             checksum = crc32(packb(words[:2]))
             # Timers name their command from level 6 on. An earlier suspect keeps its old name.
-            if words[4:] and (f"the timer for {name}", checksum) not in self.suspects.known:
+            if words[4:] and (TIMER_FOR + name, checksum) not in self.suspects.known:
                 name = f"{name.partition('.')[0]}.{words[4]}"
-            return f"the timer for {name}", checksum
+            return TIMER_FOR + name, checksum
         return name, crc32(packb(words[1:]))
 
     def _run_here(self, call_id: CallId, run: Callable[..., T], *given: object) -> T:

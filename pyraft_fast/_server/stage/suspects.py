@@ -6,7 +6,8 @@
               of these every second and on each new link, so a restart forgets none.
 
 The same call is isolated for a day. For a shorter time, so are all calls of its command, because
-callers often come back with other arguments. This module does no I/O.
+callers often come back with other arguments. Its timers count as such calls. This module does no
+I/O.
 """
 
 from __future__ import annotations
@@ -28,8 +29,13 @@ QUICK_LIMIT_SECONDS: Final = 5.0  # for a suspect that had only just begun; see 
 QUICK_MS_MAX: Final = 500
 REPORT_SECONDS_MAX: Final = 1.0  # a running call is reported ten times as often
 SUSPECTS_MAX: Final = 100  # then the oldest is forgotten
+TIMER_FOR: Final = "the timer for "  # begins the command of a call that a timer makes
 
 CallId: TypeAlias = tuple[str, int]  # a command, and the checksum of its arguments
+
+
+def _runs_same_write(command: str, other: str) -> bool:
+    return command.removeprefix(TIMER_FOR) == other.removeprefix(TIMER_FOR)
 
 
 class Trial(NamedTuple):
@@ -93,7 +99,7 @@ class Suspects:
     def acquit(self, call_id: CallId) -> None:
         """This very call has passed."""
         for other, suspect in self.known.items():
-            suspect.trials_left -= other[0] == call_id[0]
+            suspect.trials_left -= _runs_same_write(other[0], call_id[0])
         self._forget(lambda other, one: other == call_id and not one.is_guilty)
 
     def acquit_command(self, command: str) -> bool:
@@ -101,13 +107,12 @@ class Suspects:
 
         Returns False, once, if another node was still running one. News of that may be waiting.
         """
-        running = [
-            suspect for other, suspect in self.known.items() if other[0] == command and suspect.nid
-        ]
+        same = {call: one for call, one in self.known.items() if _runs_same_write(call[0], command)}
+        running = [suspect for suspect in same.values() if suspect.nid]
         for suspect in running:
             suspect.nid = ""
         if not running:
-            self._forget(lambda other, one: other[0] == command and not one.is_guilty)
+            self._forget(lambda other, one: other in same and not one.is_guilty)
         return not running
 
     def trial_of(self, call_id: CallId, seconds_max: float) -> Trial | None:
@@ -115,7 +120,7 @@ class Suspects:
         now, term = self._monotonic(), self._term()
         found = [
             suspect for other, suspect in self.known.items()
-            if other[0] == call_id[0] and suspect.term < term
+            if _runs_same_write(other[0], call_id[0]) and suspect.term < term
             and (other == call_id or suspect.covers_command(now))
         ]  # fmt: skip
         if any(suspect.is_endless and suspect.covers_command(now) for suspect in found):

@@ -38,7 +38,8 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         except CommandError as error:
             refused.append(str(error))
         else:
-            changes, warnings = changes + removals, warnings + notes + [*_duplicates(lineage)]
+            changes += removals
+            warnings += [*notes, *lineage.stopped_timers(), *_duplicates(lineage)]
     return {"changes": changes, "warnings": warnings, "refused": refused + machines.misfit_timers()}
 
 

@@ -215,11 +215,14 @@ class Release:
             found.bring_back(field, new[field])
         elif field in new:
             found.compare_field(field, old, new[field])
-        elif self.version != stored.version or {*TIMER_FIELDS} <= _names_in(old):
+        elif self.version != stored.version:
             found.losses += differences(field, old, None)
         else:
-            came = {name: new[name] for name in new if name not in stored.schema}
+            heirs = self.shape.timers if _is_timers(old) else new
+            came = {name: new[name] for name in heirs if name not in stored.schema}
             found.remove("", field, old, came, len(stored.schema.keys() - new))
+            if _is_timers(old) and not found.losses:  # only a rollback may leave timers behind
+                found.losses += differences(field, old, None)
         return found
 
     @cached_property
@@ -262,8 +265,8 @@ def _confusable(method: Method) -> list[str]:
     return [parameter.name for parameter, described in pairs if types.count(described) > 1]
 
 
-def _names_in(described: Type) -> set[str]:
-    return {path.rpartition(".")[2] for path in record_fields("", described)}
+def _is_timers(described: Type) -> bool:
+    return {*TIMER_FIELDS} <= {path.rpartition(".")[2] for path in record_fields("", described)}
 
 
 class Lineage:
@@ -498,6 +501,15 @@ class Lineage:
         if TABLE in schema[field]:
             return bool(self.transaction.databases.enter(f"{self.name}.{field}").data)
         return field in self._fields
+
+    def stopped_timers(self) -> list[str]:
+        """Warnings about the timers that a rollback has left behind."""
+        return [
+            f"the timers in {self.name}.{field} do not run while no release declares that field; "
+            "those that are overdue by then will run at once"
+            for field, described in self.entry.removed.items()
+            if "." not in field and field not in self.newest.schema and _is_timers(described)
+        ]
 
     def examine(self) -> None:
         """Compare the program with the state, and set `conflict`."""

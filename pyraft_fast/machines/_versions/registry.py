@@ -122,6 +122,7 @@ class Registry(MachineVersions):
             for name, lineage in self.lineages.items()
             if lineage.next and lineage.newest.repeats_migrate
         ]
+        found += [text for lineage in self.lineages.values() for text in lineage.stopped_timers()]
         due = [lineage.next for lineage in self.lineages.values() if lineage.next]
         found += [warning for release in due for warning in release.unconverted()]
         return found + [

@@ -290,6 +290,21 @@ def crash_in_a_timer(cluster):
     return node
 
 
+def test_a_write_that_has_crashed_in_a_timer_is_distrusted_when_a_client_calls_it(cluster):
+    node = crash_in_a_timer(cluster)
+    cluster.run(3)
+    assert "crashed" in cluster.client().send("photos.shrink", "crash", 2).error
+    assert lost(cluster) == [node]
+
+
+def test_a_write_that_has_crashed_for_a_client_is_distrusted_when_a_timer_calls_it(cluster):
+    assert "crashed" in cluster.client(cluster.follower()).send("photos.shrink", "crash").error
+    before, client = lost(cluster), cluster.client()
+    client.call("photos.plan", "crash", 1)
+    cluster.run_until(lambda: lost(cluster) != before or client.call("photos.failures"))
+    assert lost(cluster) == before
+
+
 def test_a_timer_that_was_not_due_in_the_child_has_not_passed(cluster, monkeypatch):
     node = crash_in_a_timer(cluster)
     fire, answers = TimerTable.fire, [False]

@@ -321,6 +321,43 @@ def test_a_timer_whose_argument_was_renamed_waits_for_the_advice() -> None:
         assert "title='hi'" in deployed(cluster, fixed)
 
 
+REMINDING = """
+    timers: Timers
+
+    @write
+    def later(self) -> None:
+        self.timers.after(5).remind()
+
+    @write
+    def remind(self) -> None:
+        self.tickets[1].title = "reminded"
+"""
+
+
+def test_timers_that_a_rollback_leaves_behind_are_reported_and_kept(cluster: Cluster) -> None:
+    cluster.upgrade(timed := desk(PROGRAM + REMINDING))
+    cluster[timed].later()
+    deployed(cluster, PROGRAM)
+    cluster.pass_time(10)
+    warnings = cluster.leader.node.machines.versions.warnings()
+    assert any(one.startswith("the timers in desk.timers do not run") for one in warnings)
+    assert "reminded" not in deployed(cluster, PROGRAM)
+    deployed(cluster, PROGRAM + REMINDING)
+    cluster.pass_time(1)
+    assert "reminded" in deployed(cluster, PROGRAM + REMINDING)
+    assert not cluster.leader.node.machines.versions.warnings()
+
+
+def test_the_advice_for_a_renamed_field_of_timers_keeps_them(cluster: Cluster) -> None:
+    cluster.upgrade(timed := desk(PROGRAM + REMINDING))
+    cluster[timed].later()
+    renamed = PROGRAM + REMINDING.replace("timers", "alarms")
+    line = advised(cluster, renamed)[0].replace("...", "Timers")
+    deployed(cluster, renamed := renamed.replace("alarms: Timers", line))
+    cluster.pass_time(10)
+    assert "reminded" in deployed(cluster, renamed)
+
+
 def test_after_keeps_its_delay_and_at_its_time_when_the_clock_is_set_back() -> None:
     run = Bench(Euros).migrate()
     run.store.now_ms = 10**12
