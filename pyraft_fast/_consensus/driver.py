@@ -343,7 +343,7 @@ class Driver:
         self.callers[caller.nid] = caller
         self._update_links()
         self.readiness.forget(caller.nid)
-        self._links.hint(caller.nid, caller.addr)
+        self._links.greeted(caller.nid, caller.addr)
 
     def peer_frame(self, caller: Caller, frame: Frame) -> None:
         """Handle a frame from another member. Raises ProtocolError."""

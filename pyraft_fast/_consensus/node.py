@@ -190,8 +190,9 @@ class ConsensusNode:
             self.log(
                 logging.WARNING,
                 "the listed nodes have a cluster already, and this node takes its data: the file "
-                "given with -l is not loaded. To start over from that file, stop all nodes, empty "
-                "their folders and start them with it",
+                "given with -l or to `restore` is not loaded. To start over from that file, stop "
+                "all nodes, move their folders away, and load it on a node that all others name "
+                "with -e",
             )
         await loop.run_in_executor(
             None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation

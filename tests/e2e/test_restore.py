@@ -75,7 +75,7 @@ def test_a_node_that_lost_its_files_takes_the_clusters_data(three: Cluster, back
     shutil.rmtree(lost.folder)
     lost.start()
     await_data(three, key="newer")
-    assert "this node takes its data: the file given with -l is not loaded" in lost.text()
+    assert "this node takes its data: the file given with -l or to `restore` is not" in lost.text()
 
 
 def test_the_flag_on_one_node_alone_is_enough(three: Cluster, backup: Path) -> None:

@@ -75,6 +75,7 @@ class PeerLink:
         self._kick = asyncio.Event()
         self._opening: _Channel | None = None  # the one that is being connected
         self._is_redialling = False  # the task is cancelled only to end that attempt
+        self._dialled = ""  # the address of the latest attempt
         self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
         self._task = spawn(self._run(), host.crash)
 
@@ -83,6 +84,11 @@ class PeerLink:
         self._kick.set()
         if self._opening is not None:
             asyncio.get_running_loop().call_later(OVERDUE_SECONDS, self._redial, self._opening)
+
+    def leave_unless_at(self, address: str) -> None:
+        """Drop a connection to another address. The kernel keeps it open for a frozen process."""
+        if self.outlet.is_open and address != self._dialled:
+            self._drop(logging.INFO, f"the peer is at {address} now")
 
     def _redial(self, channel: _Channel) -> None:
         """A dial that began while the peer's machine was down would wait for its timeout."""
@@ -104,7 +110,7 @@ class PeerLink:
         attempt = 0
         while True:
             addresses = list(dict.fromkeys([*self.hints, self.target.addr]))
-            address = addresses[attempt % len(addresses)]
+            address = self._dialled = addresses[attempt % len(addresses)]
             attempt += 1
             try:
                 began = loop.time()
@@ -183,7 +189,7 @@ class PeerLink:
     async def _live(self, transport: asyncio.Transport, channel: _Channel) -> None:
         self.outlet.open(transport)
         self._trouble.forget()
-        self._host.log(logging.INFO, f"link to {self.target.nid} at {self.target.addr} is up")
+        self._host.log(logging.INFO, f"link to {self.target.nid} at {self._dialled} is up")
         self._host.link_up(self.target.nid)
         try:
             await channel.lost
@@ -194,9 +200,10 @@ class PeerLink:
 
     def _cut(self) -> None:
         """Drop the link because its queue is full and not draining."""
-        self._host.log(
-            logging.WARNING, f"link to {self.target.nid} closed: the peer is not reading"
-        )
+        self._drop(logging.WARNING, "the peer is not reading")
+
+    def _drop(self, level: int, why: str) -> None:
+        self._host.log(level, f"link to {self.target.nid} closed: {why}")
         transport = self.outlet.shut()
         self._host.link_down(self.target.nid)
         if transport is not None:

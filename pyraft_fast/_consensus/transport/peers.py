@@ -53,6 +53,12 @@ class PeerLinks:
             self._give_hint(link)
             link.kick()
 
+    def greeted(self, nid: str, addr: str) -> None:
+        """Node `nid` has called from `addr` and was accepted, so no other process is that node."""
+        self.hint(nid, addr)
+        if nid in self._links:
+            self._links[nid].leave_unless_at(addr)
+
     def _give_hint(self, link: PeerLink) -> None:
         addr = self._hints.get(link.target.nid)
         link.hints = [] if addr is None or addr == link.target.addr else [addr]

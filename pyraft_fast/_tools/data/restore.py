@@ -46,8 +46,8 @@ One node:
 Undo a mistake that `pyraft-fast log n1` shows in entry 208:
   pyraft-fast restore n1 --before-index 208 --dir new
 
-Three nodes: run `restore` on one of them, then start all three as usual, each with its -e. The
-other two need empty folders and get the data from the first.
+Three nodes: run `restore` on one that the other two name with -e, then start all three as usual.
+The other two need empty folders and get the data from the first.
 
 exit status: 0 the node is ready to start; 1 nothing was changed; 2 invalid flags.
 """
@@ -76,7 +76,9 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     words = ["pyraft-fast", "-i", nid, "-a", "IP:PORT", "--dir", folder]
     out.write(
         f"The next start of node {nid} in {folder} begins a new cluster with {what}:\n"
-        f"  {shlex.join(words)}\n{args.timers.notice()}"
+        f"  {shlex.join(words)}\n"
+        f"Each other node must name node {nid} with -e, or they may found an empty cluster.\n"
+        f"{args.timers.notice()}"
     )
     return 0
 

@@ -200,6 +200,20 @@ def test_a_member_that_moved_is_found_by_hint() -> None:
     run_with([one, two, gone], test)
 
 
+def test_a_link_leaves_a_frozen_process_for_the_one_that_has_called_from_elsewhere() -> None:
+    one, frozen, moved = Host("n1"), Host("n2"), Host("n2")
+
+    async def test() -> None:
+        one.links.follow([frozen.target._replace(incarnation=0)])
+        await until(lambda: one.up == ["n2"])
+        one.links.greeted("n2", frozen.target.addr)
+        assert one.links.is_up("n2")
+        one.links.greeted("n2", moved.target.addr)
+        await until(lambda: "n1" in moved.server.callers())
+
+    run_with([one, frozen, moved], test)
+
+
 def test_garbage_on_the_peer_port_hurts_nobody() -> None:
     one, two = Host("n1"), Host("n2")
     rng = random.Random(3)
