@@ -26,7 +26,7 @@ from pyraft_fast._consensus.log.writer import ALWAYS, CallJob, LogWriter
 from pyraft_fast._consensus.membership import rollback_detector
 from pyraft_fast._consensus.membership.announcer import Announcer
 from pyraft_fast._consensus.membership.control import Control
-from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, ProbeReply
+from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, Probe, ProbeReply
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of
 from pyraft_fast._consensus.promise_file import PromiseFile
@@ -464,6 +464,8 @@ class ConsensusNode:
     async def answer(self, op: str, args: dict[str, object]) -> dict[str, object]:
         """Answer a request of another node. Raises RaftException."""
         if op == "PROBE":
+            if self._joiner is not None:
+                self._joiner.probed(convert(args, Probe, "a probe"))
             return self._probe_answer().value()
         if op == "INVITE":
             return self._accept_invitation(convert(args, Invitation, "an invitation").addr)

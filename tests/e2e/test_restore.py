@@ -118,3 +118,21 @@ def test_a_node_warns_if_its_folder_was_restored_for_another_id(
     restore(str(backup), str(node.folder), "2")
     node.start()
     eventually(lambda: "restore again with -i 1" in node.text(), what=node.text)
+
+
+def test_nodes_found_no_empty_cluster_while_an_unlisted_one_has_the_backup(
+    three: Cluster, nodes: Callable[..., Node], backup: Path
+) -> None:
+    listed, later = three.nodes[1].start(), nodes("4")
+    later.start("-e", listed.addr, "-l", str(backup))
+    eventually(lambda: "node 2's list" in later.text(), SECONDS, later.text)
+    for node in three.nodes[::2]:
+        node.start()
+    eventually(lambda: f"{later.addr} has a backup to load" in listed.text(), SECONDS, listed.text)
+    three.nodes.append(later)
+    everybody = ",".join(node.addr for node in three.nodes)
+    for node in three.nodes:
+        node.stop()
+    for node in three.nodes:
+        node.start("-e", everybody, *["-l", str(backup)] * (node is later))
+    await_data(three, key="value")

@@ -375,6 +375,8 @@ class Nemesis:
         machine = self.random.choice(self.operator.machines())
         if not self.operator.is_member(machine):
             return False  # a joining node is reachable only at its listed address
+        if machine.child is not None and self.moves % 2 == 0:
+            machine.simulation.network.abandon(machine.child.process)
         if machine.is_up:
             machine.kill()
         self.moves += 1

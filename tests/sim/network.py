@@ -318,6 +318,13 @@ class Network:
         """Make one side's kernel give up on the connection after `seconds`."""
         stream.process.after(seconds, stream.lost)
 
+    def abandon(self, process: Process) -> None:
+        """Keep the connections to a process open for good, as its kernel does if it is frozen."""
+        for stream in self.streams:
+            listener = stream.other and self.listeners.get(stream.other.peername)
+            if stream.process is process and listener and listener.process is process:
+                stream.other.other, stream.other = None, None
+
     def process_died(self, process: Process, silently: bool) -> None:
         """End a process's connections. Peers are told if its machine is up, or else time out."""
         for stream in [stream for stream in self.streams if stream.process is process]:

@@ -9,7 +9,8 @@ A host name may resolve to several nodes, with more about to appear. The list th
 many there will be, so the user has to (`expect`).
 
 Nodes that were given a backup are preferred as founders, and must all have the same backup. It is
-used only for a new cluster. A node that finds an existing cluster gets its data from there.
+used only for a new cluster. A node that finds an existing cluster gets its data from there. So
+nodes without a backup found no cluster while they are probed by an unlisted node that has one.
 
 `decide` is the rule as a pure function. `Joiner` does the probing and acts on the decision.
 """
@@ -44,9 +45,16 @@ from pyraft_fast.errors import (
 PROBE_SECONDS_MAX: Final = 2.0
 JOIN_SECONDS_MAX: Final = 5.0
 ROUND_SECONDS: Final = 0.2  # between rounds of probes, with jitter
+LOADER_SECONDS: Final = 2 * PROBE_SECONDS_MAX  # for which a probe by a node with a backup counts
 WARN_AGAIN_SECONDS: Final = 10.0  # before the same log line is repeated
 REDIRECTS_MAX: Final = 5
 WHYS_MAX: Final = 3  # connection errors shown in one log line
+
+
+class Probe(Struct, frozen=True):
+    """The arguments of a probe. `loader` is the caller's address, if it has a backup to load."""
+
+    loader: Name = ""
 
 
 class ProbeReply(Struct, frozen=True):
@@ -225,11 +233,18 @@ class Joiner:
         self._silent: dict[str, str] = {}  # why each silent address did not answer
         self._names: set[str] = set()  # listed names under which other nodes were found
         self._groups: set[str] = set()  # listed names behind which more nodes may appear
+        self._loader, self._loader_until = "", 0.0  # the last node with a backup to probe this one
         self.is_backup_shared = False  # another node was started with the same backup
 
     def answer(self) -> ProbeReply:
         """This node's answer to probes while it is still looking."""
         return self._me
+
+    def probed(self, probe: Probe) -> None:
+        """Take note of a caller that has a backup."""
+        if probe.loader:
+            self._loader = probe.loader
+            self._loader_until = asyncio.get_running_loop().time() + LOADER_SECONDS
 
     def invite(self, address: str) -> None:
         """Also probe `address`, where a cluster member has invited this node."""
@@ -253,10 +268,11 @@ class Joiner:
                 if is_counted and listing and not any(a and a.cluster for a in answers.values()):
                     raise refusal
                 is_counted = False
-            names = tuple(sorted(self._names))
-            self._me = structs.replace(self._me, listing=listing if is_counted else (), names=names)
+            delay = self._unlisted_loader(answers) if is_counted and listing else None
+            names, shown = tuple(sorted(self._names)), listing if is_counted and not delay else ()
+            self._me = structs.replace(self._me, listing=shown, names=names)
             self._compare_backups(answers)
-            verdict = decide(self._me, answers, given, self._expect, groups)
+            verdict = delay or decide(self._me, answers, given, self._expect, groups)
             if isinstance(verdict, Bootstrap):
                 return verdict
             if isinstance(verdict, Join):
@@ -315,14 +331,27 @@ class Joiner:
         if is_alone or stands_for_both or len({a.incarnation for a in answers}) > 1:
             self._groups.add(text)
 
+    def _unlisted_loader(self, answers: Mapping[str, ProbeReply | None]) -> ProbeDelay | None:
+        """A delay if the listed nodes would found an empty cluster beside a restored node."""
+        has_data = any(a and (a.loads or a.cluster) for a in (self._me, *answers.values()))
+        if has_data or asyncio.get_running_loop().time() >= self._loader_until:
+            return None
+        return ProbeDelay(
+            f"the node at {self._loader} has a backup to load, but is not listed here, so a new "
+            "cluster would be empty. Give all nodes the same list with -e, or stop that node",
+            True,
+        )
+
     def _compare_backups(self, answers: Mapping[str, ProbeReply | None]) -> None:
         others = [a for a in answers.values() if a is not None and not _is_same(self._me, a)]
         if self._me.loads and any(other.backup == self._me.backup for other in others):
             self.is_backup_shared = True
 
     async def _probe(self, address: Address, listed: str) -> ProbeReply | None:
+        me = self._me
+        args = structs.asdict(Probe(me.addr)) if me.loads and not me.observes else {}
         try:
-            return read_answer(await ask(address, "PROBE", {}, PROBE_SECONDS_MAX, self._auth))
+            return read_answer(await ask(address, "PROBE", args, PROBE_SECONDS_MAX, self._auth))
         except RaftException as error:  # not up yet, still starting, or not a pyraft-fast node
             self._silent[str(address)] = self._silent[listed] = str(error)
             return None

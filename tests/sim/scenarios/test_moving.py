@@ -43,6 +43,16 @@ def test_a_member_moves_under_load(cluster: Cluster, role: str, end: str) -> Non
         wait_known(cluster)
 
 
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_a_member_moves_away_from_a_frozen_process(cluster: Cluster, role: str) -> None:
+    node = getattr(cluster, role)()
+    cluster.simulation.network.abandon(node.child.process)
+    cluster.kill(node)
+    cluster.move(node)
+    cluster.start(node)
+    wait_known(cluster)
+
+
 @pytest.mark.parametrize("size", [1, 3])
 def test_rqlite_695_and_1293_all_nodes_restart_at_new_addresses(size: int) -> None:
     """The former leader dialled dead addresses (695), or one node was never reached (1293)."""
