@@ -335,12 +335,18 @@ class LaterCalls:
         self.__setter, self.__is_used = setter, False
 
     def __getattr__(self, name: str) -> Callable[..., None]:
-        self.__is_used = True
-        return self.__setter(name)
+        self.__is_used = True  # an AttributeError says enough
+        set_timer, self.__is_used = self.__setter(name), False
+
+        def call(*args: Any, **kwargs: Any) -> None:
+            self.__is_used = True
+            set_timer(*args, **kwargs)
+
+        return call
 
     def __del__(self) -> None:
         if not self.__is_used:
-            logger.warning("no timer was set: name its write, as in timers.after(5).release(id)")
+            logger.warning("no timer was set: call its write, as in timers.after(5).release(id)")
 
 
 def commands_in(table: StoredDict, skipped: Container[str] = ()) -> Counter[str]:

@@ -158,9 +158,12 @@ def test_commands_whose_names_differ_only_in_case_are_refused() -> None:
         Bench(machine({"paid": int}, {"paid": 0, **commands}))
 
 
-def test_a_timer_without_a_write_is_logged(caplog) -> None:
-    Bench(machine({"timers": Timers}))(lambda m: bool(m.timers.after(5)))
-    assert "no timer was set" in caplog.text
+def test_a_timer_whose_write_is_not_called_is_logged(caplog) -> None:
+    run = Bench(machine({"timers": Timers}, {"ring": write(lambda self: None)}))
+    run(lambda m: m.timers.after(5).ring())
+    run(lambda m: bool(m.timers.after(5)))
+    run(lambda m: bool(m.timers.after(5).ring))
+    assert caplog.text.count("no timer was set") == 2
 
 
 def test_a_condition_cannot_return_a_generator() -> None:
