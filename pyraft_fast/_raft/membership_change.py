@@ -107,6 +107,10 @@ def _check_majority_stays(
             f"after this change only {alive} of {len(new.voters)} voters would answer; "
             "bring back or remove a dead one first"
         )
+    peers = [raft.progress[member.nid] for member in new.voters if member.nid in raft.progress]
+    unsure = [peer.nid for peer in peers if transfer.is_alive(raft, peer) and not peer.is_answering]
+    if alive - len(unsure) <= len(new.voters) // 2:
+        raise TryAgain(f"node {unsure[0]} has not answered yet; nothing was changed")
 
 
 def _is_alive(raft: RaftState, member: Member) -> bool:

@@ -10,7 +10,7 @@ cdef class Progress:
     cdef public long long asked_round, read_round, answered_ms, lease_ms, clock_ms, round_trip_ms
     cdef public long long commit_sent, awaits, delegated, next_loan_tick, round_end, round_tick
     cdef public long long inflight, inflight_bytes
-    cdef public bint is_voter, is_paused, must_check, has_waiters, lacks_loan
+    cdef public bint is_voter, is_paused, must_check, has_waiters, lacks_loan, is_answering
     cdef Numbers _inflight
 
     cpdef measure(self, long long took_ms)

@@ -36,6 +36,8 @@ class Progress:
     - `next`: the next index to send.
     - `contact_tick`: when it last showed a sign of life, such as progress on a large message.
     - `answered_tick`: when it last sent a complete reply.
+    - `is_answering`: it has replied to this leader since its link last broke. Both ticks begin as
+      those of the election, so they prove nothing at first.
     - `asked_round`, `read_round`: the newest read round that it was sent, and that it confirmed.
     - `answered_ms`: when we sent the newest heartbeat that it answered, on our steady clock.
     - `lease_ms`: how long a lease may rest on that answer.
@@ -61,6 +63,7 @@ class Progress:
         self.must_check = False  # in REPLICATE: a message may have been lost
         self.stalled_at = -1  # `match` at the last heartbeat it answered
         self.contact_tick = self.answered_tick = tick
+        self.is_answering = False
         self.asked_round = self.read_round = 0
         self.answered_ms = 0
         self.lease_ms = 0

@@ -255,6 +255,7 @@ class Raft(RaftState):
         """Report that messages to `nid` were lost, to a broken link or a full queue."""
         peer = self.progress.get(nid)
         if peer is not None:
+            peer.is_answering = False
             replication.on_lost_messages(peer)
 
     def forgot(self, nid: str) -> None:

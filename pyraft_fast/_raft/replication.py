@@ -285,6 +285,7 @@ def on_append_reply(raft: RaftState, message: Message) -> None:
     if peer is None:
         return
     peer.contact_tick = peer.answered_tick = raft.ticks
+    peer.is_answering = True
     if not message.flag:
         _on_rejection(raft, peer, message)
         return
@@ -395,6 +396,7 @@ def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
     if peer is None:
         return
     peer.contact_tick = peer.answered_tick = raft.ticks
+    peer.is_answering = True
     peer.is_paused = False
     if peer.state is REPLICATE:
         # Suspect a lost message if nothing was acknowledged since the last heartbeat, or if the

@@ -126,6 +126,21 @@ def test_the_simulator_catches_a_removal_without_a_replacement() -> None:
         test_a_silent_member_stays_while_nothing_replaces_it()
 
 
+@pytest.mark.parametrize("change", ["remove", "demote"])
+@pytest.mark.parametrize("is_new", [False, True])
+def test_a_dead_voter_counts_neither_for_a_new_leader_nor_just_after_its_end(
+    cluster: Cluster, change: str, is_new: bool
+) -> None:
+    leader, (dead, other) = cluster.leader(), cluster.followers()
+    cluster.kill(dead)
+    cluster.run(5 if is_new else 0.02)
+    if is_new:
+        cluster.client(leader).call("raft", "transfer", other.nid)
+        leader, other = other, leader
+    assert cluster.client(leader).send("raft", "node", change, other.nid).error
+    assert cluster.client(leader).call("incr", "count") == 1
+
+
 def test_a_removal_that_would_lose_the_majority_is_refused(cluster: Cluster) -> None:
     dead, alive = cluster.followers()
     cluster.kill(dead)

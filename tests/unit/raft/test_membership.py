@@ -362,6 +362,7 @@ def test_4_2_2_a_leader_that_removes_itself_does_not_count_itself() -> None:
     raft = lead(raft_of())
     obey(raft)
     accept(raft, "2", 1)
+    accept(raft, "3", 1)
     index = raft.propose_change("remove", "1", "", 0, 1000)
     obey(raft)
     accept(raft, "2", index)
@@ -389,6 +390,7 @@ def test_4_2_2_a_node_whose_removal_is_uncertain_may_be_needed_to_make_it_certai
     cluster, leader = ready(2)
     cluster.isolate("1")
     cluster.propose(leader, b"only here")
+    leader.raft.progress["2"].is_answering = True  # the cut has not broken its link yet
     leader.raft.propose_change("demote", "1", "", 0, 0)
     leader.turn()
     cluster.settle()
