@@ -90,6 +90,7 @@ class Archiver:
                     self.last, self._term, self._time_ms = head.index, head.term, head.time_ms
         self._snapshot_index = archive.backups[-1].last if archive.backups else 0
         self._needed_index = 0  # a snapshot must reach this entry; 0 before the first answer
+        self._first_index = 0  # after which the entries of a new archive begin
         self._barrier_index = 1  # until one reaches this entry, the newest moment is lost
         self._inspector = Inspector(self._keep_up)
         self._log_bytes_left = SNAPSHOT_LOG_BYTES  # until the next snapshot
@@ -235,6 +236,8 @@ class Archiver:
         if self.last:
             self._say(f"warning: {missing(self.last, index)}, because the node has dropped them")
             self.lost_at = time.time()
+        else:
+            self._first_index = index
         self.last, self._term, self._unmerged = index, 0, []
         self._require_snapshot(index)
 
@@ -269,6 +272,9 @@ class Archiver:
             raise StorageError("it belongs to another cluster")
         path = os.path.join(self._folder, backup_name(self._cluster, meta.index, time.time()))
         with failing("write", path):
+            if meta.index < self._first_index:  # the node had not applied all that was committed
+                os.unlink(incoming)
+                return
             os.rename(incoming, path)
             self._log_bytes_left = max(SNAPSHOT_LOG_BYTES, os.path.getsize(path))
         self._snapshot_index = meta.index

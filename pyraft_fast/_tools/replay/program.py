@@ -21,6 +21,7 @@ from multiprocessing import Pipe
 from typing import Any, Final, NoReturn
 
 from pyraft_fast import node, raft
+from pyraft_fast._platform import signal_when_orphaned
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._tools.replay.differences import Held, PlainBytes
 from pyraft_fast._tools.replay.history import History
@@ -56,8 +57,10 @@ class ReplayProgram:
         self._is_ready = False
         self._status: int | None = None  # exit status, once the process has ended
         self._line, theirs = Pipe()
+        die_with_us = signal_when_orphaned(signal.SIGKILL)  # the program may never end
         self._pid = os.fork()
         if not self._pid:
+            die_with_us()
             self._line.close()
             Player.line = theirs
             if past is not None:

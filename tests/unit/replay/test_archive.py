@@ -310,7 +310,7 @@ class FakeCluster:
     def __init__(self, folder: Path) -> None:
         self.now, self.is_down, self.path = 0.0, False, folder / "snapshot"
         self.log, self.clock_ms = EntryLog(self), EPOCH_MS + 30_000 * DAY
-        self.export = LogExport(self.log, lambda: self.now)
+        self.export, self.unapplied = LogExport(self.log, lambda: self.now), 0
 
     def grow(self, count: int, term: int = 1) -> None:
         for _ in range(count):
@@ -326,7 +326,8 @@ class FakeCluster:
         if name == "RAFT.BACKUP" and words:
             return [os.path.getsize(self.path), text(self.path.read_bytes()[words[1] :])]
         if name == "RAFT.BACKUP":
-            write_snapshot(str(self.path), Meta(7, self.log.commit, 1, 0, b"", {}, 0), [])
+            applied = self.log.commit - self.unapplied
+            write_snapshot(str(self.path), Meta(7, applied, 1, 0, b"", {}, 0), [])
         return self.clock_ms if name == "RAFT.CLOCK" else ""
 
 
@@ -361,6 +362,15 @@ def test_an_archiver_outlasts_an_outage_a_restart_and_a_gap(cluster: Any, tmp_pa
     cluster.grow(2)
     follower.step()
     assert moment(tmp_path) == (30, 32)
+
+
+def test_a_new_archive_does_not_begin_with_a_snapshot_from_before_its_log(cluster, tmp_path):
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    for cluster.unapplied in (1, 0, 0):
+        follower.step()
+        cluster.grow(2)
+    assert [backup.last for backup in Archive(str(tmp_path)).backups] == [12]
+    assert moment(tmp_path) == (12, 14)
 
 
 def test_an_archiver_is_not_current_while_the_log_is_shorter_than_its_own(
