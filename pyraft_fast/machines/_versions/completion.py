@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._limits import KIB
 from pyraft_fast.machines._classes.timers import TimerTable
 from pyraft_fast.machines._values.codecs import ENCODE
@@ -49,9 +50,9 @@ def fills(release: Release, field: str) -> Iterator[tuple[int, str, list[Any]]]:
             completed = stored and _completed(view.form_of(name), stored)
             if completed and isinstance(view, TimerTable):
                 completed = view.completed(completed)
-        except MemoryError:
+        except (MemoryError, Interrupted):
             raise
-        except Exception:  # commands that fetch this item report the error
+        except BaseException:  # SystemExit too; commands that fetch this item report the error
             completed = stored
         if completed != stored:
             items += [name, stored, completed]

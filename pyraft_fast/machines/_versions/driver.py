@@ -187,16 +187,31 @@ class MigrationDriver:
         yield from self._submit(MIGRATE, *self._lineage.filled(release, field, has_changed))
 
     def _fill(self, release: Release, field: str) -> Job:
-        schema = self._lineage.entry.schema
-        count = max(len(release.part_of(field).data), 1)
-        for done, title, items in fills(release, field):
-            self.progress = f"filling {field}: {min(done / count, 1):.0%}"
-            if items:
-                yield from self._submit(MIGRATE, "fill", title, items)
-            else:
-                yield POLL_SECONDS
-            if not self.is_shared(release) or self._lineage.entry.schema != schema:
-                raise TryAgain
+        """Default factories are the program's code, so they are guarded like a rehearsal."""
+        lineage, pages = self._lineage, fills(release, field)
+        what, page = f"the filling of {lineage.name}.{field}", NotImplemented
+        if ENDED_EARLY not in lineage.entry.problem:
+            take = partial(next, pages, None)
+            while isinstance(page := self._guarded(release, take, what), tuple):
+                yield from self._send_page(release, field, *page)
+        if page is NotImplemented:
+            self.progress = f"filling {field} in a separate process"
+            with closing(self._fork(lambda: pages)) as child:
+                yield from _until(lambda: not child.is_running or not self.is_shared(release))
+                if child.is_running:
+                    raise TryAgain
+                for page in child.results():
+                    yield from self._send_page(release, field, *page)
+
+    def _send_page(self, release: Release, field: str, done: int, title: str, items: Any) -> Job:
+        schema, count = self._lineage.entry.schema, max(len(release.part_of(field).data), 1)
+        self.progress = f"filling {field}: {min(done / count, 1):.0%}"
+        if items:
+            yield from self._submit(MIGRATE, "fill", title, items)
+        else:
+            yield POLL_SECONDS
+        if not self.is_shared(release) or self._lineage.entry.schema != schema:
+            raise TryAgain
 
     def _note(self, **changes: Any) -> Job:
         entry = self._lineage.entry.but(**{"version": self._lineage.version, **changes})
@@ -290,11 +305,11 @@ class MigrationDriver:
             f"{lineage.name} has version {release.version} now; the snapshot from before is {path}"
         )
 
-    def _guarded(self, release: Release, rehearse: Callable[[], Any]) -> Any:
-        """Rehearse under the guards of a write. NotImplemented if that has cost another node."""
-        words = [f"{self._lineage.name}.migrate", release.code]
+    def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
+        """Call it under the guards of a write. NotImplemented if that has cost another node."""
+        words = [what or f"{self._lineage.name}.migrate", release.code]
         try:
-            return self._executor.dry_run(lambda _: rehearse(), words)
+            return self._executor.dry_run(lambda _: function(), words)
         except MemoryError:
             raise CommandError("it ran out of memory") from None
 

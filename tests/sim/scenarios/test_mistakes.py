@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
+from dataclasses import field, make_dataclass
 from datetime import timedelta
 from types import SimpleNamespace
 
@@ -148,6 +149,34 @@ def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
             cluster.run(15)
         assert len(cluster.running()) == len(cluster.nodes) - (mistake is crash)
         assert "its migration failed" in cluster.client().info()["raft_migrations_failed"]
+        assert cluster.client().call("shop.put", "c", "d") == ["c", "d"]
+
+
+@pytest.mark.parametrize("mistake", [sys.exit, crash])
+def test_a_default_factory_that_fails_in_the_background_costs_at_most_one_node(
+    monkeypatch, mistake
+):
+    def garage(*fields):
+        kind = make_dataclass("Pass", [("plate", str), *fields])
+
+        def sell(self) -> None:
+            self.passes["a"] = kind("AB 1")
+
+        body = {"__annotations__": {"passes": dict[str, kind]}, "sell": write(sell)}
+        return type("Garage", (Machine,), body)
+
+    def died():
+        raise CommandError("its process ended early")
+
+    fork_with(monkeypatch, died)
+    newer = garage(("locker", int, field(default_factory=lambda: mistake())))
+    with Cluster(machines=[Shop, garage()]) as cluster:
+        cluster.client().call("garage.sell")
+        for node in cluster.nodes:
+            cluster.restart(node, machines=[Shop, newer])
+            cluster.run(2)
+        cluster.run(30)
+        assert len(cluster.running()) == len(cluster.nodes) - (mistake is crash)
         assert cluster.client().call("shop.put", "c", "d") == ["c", "d"]
 
 
