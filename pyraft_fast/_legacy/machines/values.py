@@ -59,9 +59,9 @@ class Level4ValueType(ValueType):
     """Checks a value by decoding it again, and then stores the defaults that it lacks."""
 
     def __init__(self, exact: ValueType) -> None:
-        for name in (*SHARED, "is_fixed", "has_limits", "has_generated"):
+        for name in (*SHARED, "has_limits", "has_generated"):
             setattr(self, name, getattr(exact, name))
-        traits, self._decode = exact.traits, decoder_of(exact)
+        traits, self._decode, self.is_fixed = exact.traits, decoder_of(exact), exact.is_frozen
         self.escapes_null = self.has_enums = False
         self._is_unusual = self._decode is None or any(map(_has_json_keys, traits.parts))
         self._has_hooks = any(record.post_init for record in traits.records)

@@ -53,7 +53,7 @@ class FrozenItems:
             values = self._shared_values
             if values is None:
                 values = [form.fetch(stored) for stored in self._values()]
-            if form.is_fixed:
+            if form.is_frozen:
                 self._shared_values = values
             return dict(zip(self._keys(), values, strict=True))
 

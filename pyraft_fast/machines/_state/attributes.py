@@ -60,7 +60,7 @@ def implicit_fields(kind: type, annotated: set[str]) -> dict[str, ImplicitField]
             form = ValueType(hint, name)
         except ConfigError:
             continue
-        if form.is_fixed:
+        if form.is_frozen:
             found[name] = ImplicitField(name, default, form)
     return found
 

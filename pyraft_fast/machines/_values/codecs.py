@@ -706,6 +706,8 @@ def _fill(fields: dict[str, Any], field: Any, purpose: Purpose) -> None:
     purpose.lacks_generated |= field.is_generated
     if field.is_required:
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
+    if purpose.is_answer and field.has_default:
+        records.warn_lacking(field.name)
     if field.missing is not UNSET and not (purpose.is_text and field.default):
         fields[field.name] = copy.deepcopy(field.missing)
     elif field.default is None:

@@ -13,7 +13,7 @@ import traceback
 from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
-from functools import partial
+from functools import cache, partial
 from typing import (
     Any,
     Final,
@@ -236,6 +236,16 @@ def warn_undeclared(cls: Any, names: set[Any]) -> None:
         _WARNED.add(cls)
         name = min(names, key=str)
         logger.warning("%s does not declare %.100r, so that is not stored", cls.__name__, name)
+
+
+@cache
+def warn_lacking(name: str) -> None:
+    """This is not refused, because a client may be upgraded before the field is ever stored."""
+    logger.warning(
+        "an answer lacks the field %r, which gets its default. If the node runs an older release "
+        "than this caller, the stored value may differ, and saving the record would overwrite it: "
+        "upgrade the nodes first", name,
+    )  # fmt: skip
 
 
 def hides_fields(cls: Any) -> bool:

@@ -25,6 +25,11 @@ class Traits:
         self.classes = tuple(record.cls for record in records)
         self.has_parts = not isinstance(codec, Scalar)
         self.is_mutable = any(part.is_mutable for part in parts)
+        # A program can change its frozen records with `object.__setattr__`. Ours are left alone.
+        self.may_be_forced = any(
+            not issubclass(cls, tuple) and not cls.__module__.startswith("pyraft_fast.")
+            for cls in self.classes
+        )
         # Changes inside such a value show only when it is encoded.
         self.is_opaque = any(isinstance(part, Foreign) and part.is_mutable for part in parts)
         self.is_foreign = any(part.is_foreign or _has_own_tags(part) for part in parts)

@@ -77,9 +77,14 @@ class ValueType:
         self.classes = traits.classes
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
         self.is_simple: bool = self.declared.kind in SIMPLE
-        self.is_fixed: bool = self.declared is self and not traits.is_mutable
+        self.is_fixed: bool = self.is_frozen and not traits.may_be_forced  # no write can change it
         self.escapes_null = mistakes_none(self.codec)
         self.has_enums = bool(traits.enums)
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether its values are not meant to be changed in place."""
+        return self.declared is self and not self.traits.is_mutable
 
     # Words
 

@@ -163,6 +163,11 @@ class Statements:
             inner = [(access.format(path, at), part) for at, part in enumerate(kind.parts)]
             if form not in IMMUTABLE:
                 own = [f"{at} = {self._value(part)}" for at, part in inner]
+            elif form == "frozen":
+                own = [
+                    f"object.__setattr__({path}, 'f{at}', {self._value(part)})"
+                    for at, part in enumerate(kind.parts)
+                ]
         elif form == "union":
             records = [part for part in kind.parts if part.form in RECORDS.keys() - {*KEYED}]
             inner = [(f"only({path}, {part.text})", part) for part in records]

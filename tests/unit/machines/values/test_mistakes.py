@@ -9,10 +9,12 @@ from uuid import UUID
 
 import pytest
 from msgspec import Struct
+from pydantic import ConfigDict, create_model
 
 from pyraft_fast import Machine, Timers, write
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
@@ -207,3 +209,25 @@ def test_a_subclass_that_loses_its_version_is_logged(caplog) -> None:
 
     shape_of(Derived)
     assert "Derived states no version" in caplog.text
+
+
+@dataclass(frozen=True)
+class Fine:
+    is_paid: bool = False
+
+
+def test_a_change_that_gets_round_frozen_is_stored() -> None:
+    season = create_model("Pass", __config__=ConfigDict(frozen=True, extra="allow"))
+    run = Bench(machine({"fines": dict[int, Fine], "passes": dict[int, season]}))
+    run(lambda m: (m.fines.update({1: Fine()}), m.passes.update({1: season(plates=["A"])})))
+    run(lambda m: object.__setattr__(m.fines[1], "is_paid", True))
+    run(lambda m: m.passes[1].plates.append("B"))
+    assert run(lambda m: (m.fines[1].is_paid, m.passes[1].plates)) == (True, ["A", "B"])
+
+
+def test_a_default_for_a_field_that_an_older_nodes_answer_lacks_is_logged(caplog) -> None:
+    form = ValueType(make_dataclass("Pledge", [("cents", int), ("gift_note", str, "")]), "get")
+    form.take({"cents": 5, "gift_note": ""})
+    assert not caplog.text
+    assert form.take({"cents": 5}).gift_note == ""
+    assert "an answer lacks the field 'gift_note'" in caplog.text
