@@ -74,19 +74,20 @@ class Announcer:
             is_right = me is not None and (me.role == OBSERVER or not self._settings.observer)
             if is_right and me is not None and me.addr == self._me.addr and self._raft.leader:
                 is_announced = True
+            is_moved = me is None or me.addr != self._me.addr
             try:
                 if not (is_announced and self._reaches_all()):
                     await self._find_members()
                 # Try even if no leader is known. There may be one that this node has never heard
                 # of, and that is dialling its old address.
-                is_moved = me is None or me.addr != self._me.addr
                 if not is_announced and (self._raft.leader or is_moved):
                     await self._notify_leader()
                     is_announced = True
             except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
                 failures += 1
                 level = logging.WARNING if failures == FAILURES_BEFORE_WARNING else logging.DEBUG
-                self._host.log(level, f"the cluster does not know this node's address yet: {error}")
+                what = "address" if is_moved else "role"
+                self._host.log(level, f"the cluster does not know this node's {what} yet: {error}")
             except RunsTwice as error:
                 self._host.crash(error)
                 return

@@ -97,7 +97,7 @@ async def _prove(opening: ClientHandshake, client_address: Address) -> asyncio.T
         is_through = not isinstance(proven, Unproven)
         return proven
     except asyncio.TimeoutError as error:
-        raise Unreachable(f"{client_address.peer} did not authenticate") from error
+        raise Unreachable(f"{client_address.peer} does not answer") from error
     finally:
         if not is_through:
             transport.abort()
