@@ -62,7 +62,7 @@ class Announcer:
         Returns when this node is removed or permanently refused.
         """
         rng = self._driver.system.new_rng()
-        is_announced = False
+        is_announced, is_right = False, not self._settings.observer
         failures = 0
         loop = asyncio.get_running_loop()
         patience = WAIT_SECONDS if self._settings.others else UNLISTED_WAIT_SECONDS
@@ -71,7 +71,8 @@ class Announcer:
             if self._raft.leader or (loop.time() >= explain_at and self._explain_wait()):
                 explain_at = float("inf")
             me = self._raft.membership.get(self._me.nid)
-            is_right = me is not None and (me.role == OBSERVER or not self._settings.observer)
+            # Once it has been an observer, a promotion stands.
+            is_right = is_right or (me is not None and me.role == OBSERVER)
             if is_right and me is not None and me.addr == self._me.addr and self._raft.leader:
                 is_announced = True
             is_moved = me is None or me.addr != self._me.addr
@@ -80,7 +81,7 @@ class Announcer:
                     await self._find_members()
                 # Try even if no leader is known. There may be one that this node has never heard
                 # of, and that is dialling its old address.
-                if not is_announced and (self._raft.leader or is_moved):
+                if not is_announced and (is_moved or (self._raft.leader and not is_right)):
                     await self._notify_leader()
                     is_announced = True
             except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:

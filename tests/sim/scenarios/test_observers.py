@@ -59,6 +59,15 @@ def test_an_operator_adds_promotes_and_demotes_an_observer(cluster: Cluster) -> 
     cluster.run_until(lambda: fourth.role == "observer")
 
 
+def test_a_promotion_just_after_a_restart_stands(cluster: Cluster, observer: Node) -> None:
+    cluster.wait_ready(cluster.restart(observer))
+    observer.was_promoted = True
+    client = cluster.client(cluster.leader())
+    cluster.run_until(lambda: not client.send("raft", "node", "promote", observer.nid).error)
+    cluster.run(5)
+    assert observer.role == "follower"
+
+
 def test_a_voter_that_restarts_as_an_observer_gives_up_its_vote(cluster: Cluster) -> None:
     node = cluster.restart(cluster.follower(), observer=True)
     cluster.run_until(lambda: node.role == "observer")
