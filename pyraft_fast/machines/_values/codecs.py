@@ -421,13 +421,24 @@ class MapCodec(Codec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if type(value) is not dict and not isinstance(value, abc.Mapping):
             return self.lower_other(value, purpose)
-        data = {}
+        data, may_merge = {}, False
         try:
             for key, item in value.items():
                 data[self._lower_key(key, purpose)] = self._item.lower(item, purpose)
+                may_merge = may_merge or (purpose.is_strict and not self._key.fits(key))
         except ValidationError as error:
             raise inside(error, "[...]") from None
+        if may_merge:
+            self.check_keys(value, purpose)
         return data
+
+    def check_keys(self, value: Any, purpose: Purpose) -> None:
+        """Raise TypeError for keys that would come back as one, such as a date and its text."""
+        seen: dict[Any, Any] = {}
+        for key in value:
+            (stored,) = decode(encode({self._lower_key(key, purpose): None}))
+            if (other := seen.setdefault(self._lift_key(stored, ENCODE), key)) is not key:
+                raise TypeError(f"the keys {other!r:.100} and {key!r:.100} would come back as one")
 
     def fits(self, value: Any) -> bool:
         if type(value) is not dict or self.is_foreign or self._has_parts:

@@ -16,7 +16,6 @@ Its position in a list counts for nothing. If Ann leaves, Bob must not inherit h
 
 from __future__ import annotations
 
-import logging
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
@@ -24,6 +23,7 @@ from typing import Any, NamedTuple
 
 from msgspec import ValidationError
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.machines._values.codecs import (
     ENCODE,
     GIVEN,
@@ -39,7 +39,7 @@ from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.rare_codecs import Tagged
 from pyraft_fast.machines._values.value_type import ValueType
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 class Record(NamedTuple):
@@ -66,6 +66,11 @@ class Record(NamedTuple):
         """The same for records whose class and known fields are equal."""
         return self.codec.cls, encode(self.codec.lower(self.value, ENCODE))
 
+    @property
+    def texts(self) -> Iterator[str]:
+        """The strings in its known fields."""
+        return _texts(self.codec.lower(self.value, ENCODE))
+
     def is_dropped(self, name: str, paths: set[str]) -> bool:
         """Whether one of these paths names its field. In a recursive class, any depth counts."""
         if self.codec.is_recursive:
@@ -75,13 +80,13 @@ class Record(NamedTuple):
 
     def is_original_of(self, other: Record) -> bool:
         """Like `may_be_copied_to`, with a string as evidence. Python shares single characters."""
-        texts = [_texts(one.codec.lower(one.value, ENCODE)) for one in (self, other)]
-        shared = (ours for ours, theirs in zip(*texts, strict=False) if ours is theirs)
+        pairs = zip(self.texts, other.texts, strict=False)
+        shared = (ours for ours, theirs in pairs if ours is theirs)
         return any(len(text) > 1 for text in shared) and self.may_be_copied_to(other)
 
     def may_be_copied_to(self, other: Record) -> bool:
         """A copy has the very same strings. So a new `Plan("free")` is no copy of Ann's."""
-        texts = [_texts(one.codec.lower(one.value, ENCODE)) for one in (self, self, other)]
+        texts = [one.texts for one in (self, self, other)]
         # `lower` makes some strings anew each time, such as that of a path.
         return all(
             ours is theirs or ours is not again for ours, again, theirs in zip(*texts, strict=False)
@@ -112,6 +117,7 @@ class UnknownFields:
         self.unfetched: set[Any] = set()  # the places that the write has only assigned to
         self._by_object: dict[int, Record] = {}
         self._by_contents: dict[Any, list[Record]] = defaultdict(list)
+        self._by_text: dict[int, tuple[str, Record]] = {}  # whole items that have unknown fields
         self._as_fetched: list[tuple[Record, Any]] = []  # with contents that may have changed since
 
     def note(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
@@ -123,6 +129,8 @@ class UnknownFields:
             self._by_object[id(record.value)] = record
             self._by_contents[contents := record.contents].append(record)
             self._as_fetched.append((record, contents))
+            if not record.path and record.unknown:
+                self._by_text |= {id(text): (text, record) for text in record.texts if text[1:]}
 
     def _alike(self, record: Record) -> list[Record]:
         """The objects with its contents. Its original may have been changed before the copy."""
@@ -150,6 +158,8 @@ class UnknownFields:
             )
             if source is None:
                 new.add(record.path)
+                if place is not None and not record.path and not before:
+                    self._count_copy(place, record)
                 continue
             taken.add(id(source.value))
             for name, item in source.unknown.items():
@@ -183,15 +193,23 @@ class UnknownFields:
         rival = copied and next((one for one in free if one.data != copied.data), None)
         return None if rival and rival.may_be_copied_to(record) else copied
 
-    def _count_losses(self, place: Any, record: Record) -> None:
+    def _count_copy(self, place: Any, record: Record) -> None:
+        """Report `done[id] = replace(todo.pop(id), ...)`. It may as well be a new item."""
+        for text in record.texts if self._by_text else ():
+            _, original = self._by_text.get(id(text), (text, None))
+            if original is not None and original.codec.cls is record.codec.cls:
+                self._count_losses(place, original, "stored a changed copy of")
+                return
+
+    def _count_losses(self, place: Any, record: Record, how: str = "replaced") -> None:
         for name in record.unknown:
             path = f"{place[0]}{record.path}.{name}"
             count = self.losses[path] = self.losses[path] + 1
             if count & (count - 1) == 0:
                 logger.warning(
-                    "a write has replaced a %s in %s[%r], and with it the field %r, which this "
+                    "a write has %s a %s in %s[%r], and has lost the field %r, which this "
                     "release does not know (%d so far); to keep it, change the object in place",
-                    record.codec.cls.__name__, *place, name, count,
+                    how, record.codec.cls.__name__, *place, name, count,
                 )  # fmt: skip
 
     def restored(self, place: Any, form: ValueType, stored: bytes, value: Any) -> bytes:

@@ -91,20 +91,22 @@ class Evolution:
         if moved := {*map(_name, came)} & {_name(part) for part in stored if part not in declared}:
             self.losses.append(f"{where}.{min(moved)} is stored at another position; move it back")
             return
+        heirs = set()
         for part, inner in stored.items():
             position = part.partition(".")[0]  # such as "[2]" in a NamedTuple
             others = {other: came[other] for other in came if other.startswith(position)}
             if part in declared:
                 self._compare(where + part, inner, declared[part])
             elif renamed := self.remove(where, part, inner, others, len(stored.keys() - declared)):
-                del came[renamed]
+                heirs.add(renamed)  # it stays a candidate, so that the refusal names each field
             elif position:
                 self.losses.append(f"{where}{part} is stored, but no longer declared")
             elif part in old:
                 self.notes.append(f"{where}{part} is left out, though it had no default")
         for part, inner in came.items():
-            self.bring_back(where + part, inner)
-            if part in new:
+            if part not in heirs:
+                self.bring_back(where + part, inner)
+            if part in new and part not in heirs:
                 self.losses.append(
                     f"{where}{part} is declared, but not stored; say what the stored values get, "
                     f"as in `{_line(part, inner, 'missing=...')}`{KEEP}"

@@ -231,3 +231,19 @@ def test_a_default_for_a_field_that_an_older_nodes_answer_lacks_is_logged(caplog
     assert not caplog.text
     assert form.take({"cents": 5}).gift_note == ""
     assert "an answer lacks the field 'gift_note'" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("kind", "key", "twin"),
+    [
+        (date, date(2026, 1, 5), "2026-01-05"), (str, "2026-01-05", date(2026, 1, 5)),
+        (Decimal, Decimal("1.5"), "1.50"), (UUID, UUID(int=7), str(UUID(int=7))),
+        (tuple[int, date], (1, date(2026, 1, 5)), (1, "2026-01-05")),
+    ],
+)  # fmt: skip
+def test_two_keys_that_would_be_stored_as_one_are_refused(kind, key, twin) -> None:
+    run = Bench(machine({"t": dict[int, dict[kind, int]]}))
+    run(lambda m: m.t.update({1: {twin: 250}}))
+    with pytest.raises(CommandError, match="would come back as one"):
+        run(lambda m: m.t[1].update({twin: 100}))
+    assert run(lambda m: m.t[1] == {key: 250})

@@ -433,6 +433,16 @@ def test_items_that_become_like_each_other_keep_their_own_unknown_fields() -> No
     assert owners(new, second) == {"a": "ann", "b": "bob"}
 
 
+def test_a_changed_copy_under_another_key_is_logged_for_the_field_that_it_loses(caplog) -> None:
+    old, new, first = two_releases([("plan", str), ("cents", int)])
+    first(lambda m: m.t.update(a=new("free", 1, "ann")))
+    second = Bench(machine({"t": dict[str, old]}), before=first)
+    second(lambda m: m.t.update(fresh=old("paid", m.t["a"].cents + 1)))
+    assert "has lost" not in caplog.text
+    second(lambda m: m.t.update(b=replace(m.t.pop("a"), cents=2)))
+    assert "stored a changed copy of" in caplog.text
+
+
 def test_only_a_copy_gets_the_unknown_fields_of_another_item() -> None:
     old, new, first = two_releases([("plan", str)])
     first(lambda m: m.t.update(a=new("free", "ann")))
