@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import random
 import subprocess
@@ -20,6 +19,7 @@ from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._ipc.spawn import interpreter
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._storage.names import NodeFile
@@ -29,7 +29,7 @@ from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._machines import Machines
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 M = TypeVar("M", bound=Machine)
 PROGRESS_ITEMS: Final = 4096

@@ -7,7 +7,6 @@ The serving thread sets the answer. Other threads can block, poll, register a ca
 from __future__ import annotations
 
 import asyncio
-import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
@@ -15,6 +14,7 @@ from functools import partial
 from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import (
     HandlerError,
     NoAnswer,
@@ -24,7 +24,7 @@ from pyraft_fast.errors import (
     with_class_of_cause,
 )
 
-logger = logging.getLogger("pyraft_fast")
+logger = get_logger("pyraft_fast")
 
 R_co = TypeVar("R_co", covariant=True)
 

@@ -36,6 +36,7 @@ from pyraft_fast._config.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser
 from pyraft_fast._config.passwords import trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._deferred import DeferredNode
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.process.log_output import file_handler, handler_for
 from pyraft_fast._server.sharding.siblings import is_launched
 from pyraft_fast._storage import names
@@ -238,10 +239,10 @@ def parse_default_args(
             os.makedirs(checked.folder)
     configure_logging(args.loglevel, args.logfile, group)
     for warning in () if is_launched() else warnings:  # the launcher has logged them
-        logging.getLogger(__name__).warning("%s: %s", args.raft_config, warning)
+        get_logger(__name__).warning("%s: %s", args.raft_config, warning)
     is_guessed = isinstance(args.addr, GuessedAddress) and not checked.bind
     if is_guessed and is_loopback(checked.bind_host):
-        logging.getLogger(__name__).warning(
+        get_logger(__name__).warning(
             "found no outward-facing address, so the node listens on %s, for this machine alone; "
             "to let other machines reach it, give an address with -a IP:PORT",
             args.addr,
@@ -292,7 +293,7 @@ def _warn_of_neighbours(settings: Settings) -> None:
     listed = {parse_address(text) for text in (settings.addr, *(at for _, at in settings.others))}
     for member in sorted(listed):
         if member.port and (above := member._replace(port=member.port + 1)) in listed:
-            logging.getLogger(__name__).warning(
+            get_logger(__name__).warning(
                 "%s and %s cannot both run, because a node also uses its port + 1 for other "
                 "nodes; choose ports further apart, such as %d and %d",
                 member, above, member.port, member.port + 10,
@@ -326,7 +327,7 @@ def _is_ours(handler: logging.Handler) -> bool:
 
 def _has_no_taker(record: logging.LogRecord) -> bool:
     """Whether the program has no handler for our lines. It may set one up at any time."""
-    logger: logging.Logger | None = logging.getLogger(record.name)
+    logger: logging.Logger | None = get_logger(record.name)
     while logger is not None:
         if not all(
             _is_ours(handler) or type(handler) is logging.NullHandler for handler in logger.handlers
@@ -338,7 +339,7 @@ def _has_no_taker(record: logging.LogRecord) -> bool:
 
 def configure_logging(level: str, file_name: str | None, group: int | None = None) -> None:
     """Log to standard error unless the program has handlers, and to a rotating file if named."""
-    logger = logging.getLogger("pyraft_fast")
+    logger = get_logger("pyraft_fast")
     ours = [*filter(_is_ours, logger.handlers)]
     if level != "info" or ours or not logger.level:  # the default gives way to the program's level
         logger.setLevel(LOG_LEVELS[level])

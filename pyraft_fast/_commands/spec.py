@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import ast
 import inspect
-import logging
 import re
 import sys
 import textwrap
@@ -28,6 +27,7 @@ from weakref import WeakKeyDictionary
 from pyraft_fast._commands.fingerprint import parse_source
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
 from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native import _keyspace
 from pyraft_fast.errors import CommandError
 
@@ -348,7 +348,7 @@ def _docstring(name: str, function: Callable[..., object]) -> str:
     except TypeError:  # a lambda, or another callable that has none
         return ""
     except (OSError, SyntaxError):
-        logging.getLogger(__name__).warning(
+        get_logger(__name__).warning(
             "the keys of handler %r are unknown, because Python has dropped its docstring and its "
             "source cannot be read; use -O instead of -OO, or PYTHONOPTIMIZE=1", name,
         )  # fmt: skip

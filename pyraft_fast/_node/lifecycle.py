@@ -16,6 +16,7 @@ from pyraft_fast._commands.state.view import DataView
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.cluster.roles import LETTERS
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
@@ -84,7 +85,7 @@ class Lifecycle(DataView):
 
     def __init__(self) -> None:
         super().__init__()
-        self.logger = logging.getLogger("pyraft_fast")
+        self.logger = get_logger("pyraft_fast")
         self._exit = Exit()
         self.shutdown_event = threading.Event()
         self._shutdown_lock = threading.RLock()  # a signal handler may interrupt its holder

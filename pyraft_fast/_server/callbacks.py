@@ -10,16 +10,16 @@ server there. It has a thread of its own, and later callbacks wait for it only b
 from __future__ import annotations
 
 import inspect
-import logging
 import queue
 import threading
 from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._ipc.os_threads import wait_for_thread
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.host import Host
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 ON_START_SECONDS: Final = 2.0  # for which later callbacks wait
 

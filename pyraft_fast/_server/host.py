@@ -9,8 +9,9 @@ from typing import Any, Protocol
 
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._loggers import get_logger
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 class Host(Protocol):

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import heapq
-import logging
 import threading
 import time
 from collections.abc import Callable
 from typing import Final, Protocol
 
-logger = logging.getLogger(__name__)
+from pyraft_fast._loggers import get_logger
+
+logger = get_logger(__name__)
 
 IDLE_SECONDS: Final = 1.0  # the thread ends once it has had no timer for this long
 SWEEP_LEAST: Final = 1024  # with fewer timers, cancelled ones are left until they are due

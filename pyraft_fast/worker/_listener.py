@@ -8,7 +8,6 @@ does this one, whatever protocol the worker speaks.
 
 from __future__ import annotations
 
-import logging
 import socket
 import threading
 import time
@@ -21,11 +20,12 @@ from pyraft_fast._commands.gate import WAIT, Caller, Signature, signature_of
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import http_error, is_http, unknown_command
 from pyraft_fast._limits import LEADERLESS_SECONDS_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import HandlerError, Loading, NoPerm, RaftException
 from pyraft_fast.protocol.replies import CONTROLS, Map, Status
 from pyraft_fast.protocol.resp import resp_io
 
-logger = logging.getLogger("pyraft_fast.worker")
+logger = get_logger("pyraft_fast.worker")
 
 CONNECTIONS_MAX: Final = 1024
 _BACKLOG: Final = 128

@@ -6,6 +6,7 @@ import logging
 from typing import Final
 
 from pyraft_fast._config.settings import redis_choice
+from pyraft_fast._loggers import get_logger
 
 NAME: Final = "loglevel"
 # Redis' names and those of -loglevel. CONFIG GET shows the first name for a level.
@@ -15,7 +16,7 @@ LEVELS: Final = {
     "fatal": logging.CRITICAL, "nothing": logging.CRITICAL + 1,
 }  # fmt: skip
 
-logger = logging.getLogger("pyraft_fast")
+logger = get_logger("pyraft_fast")
 
 
 def show() -> str:

@@ -28,6 +28,7 @@ from pyraft_fast._limits import (
     SCRIPT_STEPS_MAX,
     SCRIPT_TEXT_BYTES_MAX,
 )
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._lua import LuaState
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 
@@ -78,7 +79,7 @@ def _log(running: libraries.Random, level: Any, text: bytes) -> None:
     journal.lines_logged += 1
     if journal.lines_logged <= LOG_LINES_MAX:
         shown = text[:LOG_CHARS_MAX].decode(errors="replace")
-        logging.getLogger("pyraft_fast.scripts").log(LOG_LEVELS[int(level)], "script: %r", shown)
+        get_logger("pyraft_fast.scripts").log(LOG_LEVELS[int(level)], "script: %r", shown)
 
 
 @cache

@@ -10,7 +10,6 @@ command, because a script would then behave differently on nodes with subscriber
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -22,9 +21,10 @@ from pyraft_fast._commands.state.interfaces import Database, Key
 from pyraft_fast._commands.types import RedisSet, SortedSet, Stream
 from pyraft_fast._commands.words import Handler, Words, raw
 from pyraft_fast._config.settings import EVENTS
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.protocol.replies import NIL_ARRAY
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 # Classes of events, by their letters in the setting
 GENERIC, STRING, LIST, SET, HASH, ZSET, STREAM, EXPIRED, EVICTED, NEW, MISS = "g$lshztxenm"

@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import logging
 import resource
 import socket
 from collections.abc import Callable
@@ -20,9 +19,10 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from pyraft_fast._limits import FILES_FREE
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._platform import NO_SIGPIPE, TCP_KEEPIDLE
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 ACCEPTED_MAX: Final = 64  # in one turn of the loop
 REFUSAL: Final = b"-ERR max number of clients reached\r\n"

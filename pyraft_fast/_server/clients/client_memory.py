@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.clients import subscriptions
 
 if TYPE_CHECKING:
     from pyraft_fast._server.clients.connection import Connection
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 WARN_AGAIN_SECONDS: Final = 60.0
 WORD_BYTES: Final = 64  # what a parsed word takes beyond its text

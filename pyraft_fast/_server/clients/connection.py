@@ -7,7 +7,6 @@ commands.
 from __future__ import annotations
 
 import contextlib
-import logging
 import socket
 from asyncio import Transport
 from collections import deque
@@ -17,6 +16,7 @@ from typing import Any
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_each
 from pyraft_fast._config.address import address_of
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._resp import Parser, drain, encode_into
 from pyraft_fast._native._system import send_some
 from pyraft_fast._platform import cork
@@ -35,7 +35,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.protocol._failures import with_details
 from pyraft_fast.protocol.replies import NO_REPLY
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 SMALL_OUTPUT_BYTES = 4096
 SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF

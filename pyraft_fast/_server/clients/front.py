@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import CLIENTS_MAX, OUTPUT_BYTES_MAX, SUBSCRIBER_BYTES_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.buffer_limits import BufferLimits
@@ -24,7 +24,7 @@ from pyraft_fast.errors import CommandError, RaftException, Uncertain
 if TYPE_CHECKING:
     from pyraft_fast._server.clients.connection import Connection
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 class Stats:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import resource
 import socket
 import ssl
@@ -11,6 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._security.certificates import ClientContexts, files_of, reason_of
 from pyraft_fast._security.handshakes import PendingHandshakes
 from pyraft_fast._security.reloadable import Reloadable
@@ -22,7 +22,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.tls import SecuredStream
 from pyraft_fast.errors import broken
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 HANDSHAKES_MAX: Final = 1024  # under way
 HANDSHAKE_SECONDS_MAX: Final = 10.0

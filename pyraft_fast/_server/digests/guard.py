@@ -8,11 +8,11 @@ this node with a message that names the entry and the command.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.digests.culprit import CulpritSearch
 from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.digests.judge import (
@@ -32,7 +32,7 @@ from pyraft_fast._server.state import ShardState
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast.errors import ProtocolError
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 REPORT_SECONDS: Final = 0.1  # between notes in mode `sampled`: each wakes every process there is
 HALT_SECONDS: Final = 0.5  # between serving nothing and stopping: time to ask, and to be asked

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -13,11 +12,12 @@ from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import DATABASES_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast.errors import HandlerError, RaftException, text_of
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 UNLIMITED: Final = sys.maxsize
 NOWHERE: Final = -DATABASES_MAX  # the offset of a client with no database selected

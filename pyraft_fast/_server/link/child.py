@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import socket
 from collections import deque
 from collections.abc import Sequence
@@ -20,12 +19,13 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._ipc.system import OS, System
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest, Shortcut
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast.errors import ProtocolError
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 REAP_SECONDS: Final = 0.1  # a process that closed its pipe is about to be gone
 BACKLOG_PARTS_MAX: Final = 10_000  # beyond this, read requests and notes are dropped

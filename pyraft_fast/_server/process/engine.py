@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import os
 import signal
 import socket
@@ -33,6 +32,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.loop import new_loop
 from pyraft_fast._ipc.os_threads import run_greenlets, start_thread
 from pyraft_fast._limits import CALLS_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.callbacks import Callbacks
@@ -54,7 +54,7 @@ from pyraft_fast.errors import CommandError, RaftException, StartError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel, parse_level
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 STOP_SECONDS: Final = 5.0
 SETTLE_SECONDS_MAX: Final = 10.0  # after a start, for members to report their commands

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import time
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._config.settings import NO_EVICTION, Settings
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import node_status
 from pyraft_fast._server.process.service import NodeService
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 _FAILED: Final[set[str]] = set()  # the services whose failure is in the log
 TICKS: Final = os.sysconf("SC_CLK_TCK")

@@ -8,7 +8,6 @@ consensus process dies, it is restarted and the data are kept. What happens for 
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 from collections.abc import Callable
 from functools import partial
@@ -22,6 +21,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._legacy.server.versions import ReplayingVersions
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.callbacks import Callbacks
@@ -60,7 +60,7 @@ from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import RaftException, Uncertain
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 class ShardOwner(AvailabilityOwner, MemoryOwner, Protocol):

@@ -8,7 +8,6 @@ group 0 fails, all are stopped. Any other node that fails is started again, and 
 from __future__ import annotations
 
 import argparse
-import logging
 import os
 import signal
 import subprocess
@@ -19,6 +18,7 @@ from typing import Final
 
 from pyraft_fast._config.address import listed_members
 from pyraft_fast._limits import GROUPS_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._platform import signal_when_orphaned, take_signal
 from pyraft_fast._server.sharding.siblings import PORT_STEP, VARIABLE, shifted
 from pyraft_fast._storage import names
@@ -27,7 +27,7 @@ from pyraft_fast._storage.manifest import remains
 from pyraft_fast._storage.segments import is_blank
 from pyraft_fast.errors import ConfigError, StartError
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 PAUSE_SECONDS_MAX: Final = 30.0  # before a node that has failed starts again
 

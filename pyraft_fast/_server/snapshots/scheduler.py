@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.link.link import Link
@@ -21,7 +21,7 @@ from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 LATER_SECONDS: Final = 0.05  # before checking again whether a snapshot can start
 

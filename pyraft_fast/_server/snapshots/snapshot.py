@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import os
 import signal
 import time
@@ -24,13 +23,14 @@ from typing import Any, Final, NoReturn
 from pyraft_fast import common
 from pyraft_fast._fork import detach, fork
 from pyraft_fast._limits import MIB, SNAPSHOT_ENTRIES_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._storage.disk import FULL, Disk, read_exactly, replace_file
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
 from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.future import Future
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 RESULT_BYTES_MAX: Final = 64 * 1024
 RETRY_SECONDS: Final = 60.0  # before the next automatic attempt after a failure

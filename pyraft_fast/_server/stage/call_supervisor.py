@@ -11,7 +11,6 @@ has died in it, they try that call in a child first.
 
 from __future__ import annotations
 
-import logging
 import os
 import signal
 import traceback
@@ -27,6 +26,7 @@ from pyraft_fast._ipc import call_mark
 from pyraft_fast._ipc.call_mark import LAYOUT, MARK_BYTES, SERIAL, SERIAL_AT, TERM, TERM_AT, Memory
 from pyraft_fast._ipc.sandbox import Sandbox
 from pyraft_fast._ipc.system import System
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._system import report_crashes
 from pyraft_fast._server.host import Host
@@ -44,7 +44,7 @@ from pyraft_fast._server.stage.watchdog import Watchdog, where
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import CommandError, ProtocolError, TryAgain
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 T = TypeVar("T")
 NAMES_MAX: Final = 10_000  # spellings of commands that are remembered

@@ -18,7 +18,6 @@ has been waiting.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from itertools import count
@@ -39,6 +38,7 @@ from pyraft_fast._commands.words import integer
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._ipc.system import System
 from pyraft_fast._limits import KIB, MIB, RECORD_BYTES_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal
 from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.apply.applier import Applier
@@ -55,7 +55,7 @@ from pyraft_fast._server.writes.calls import Calls, CallTally
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import SURELY_NOT, RaftException
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 SLICE_SECONDS: Final = 0.01  # of computing, before sockets are polled again
 BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where going on costs more

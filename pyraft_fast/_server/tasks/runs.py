@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 import signal
 import threading
 from collections.abc import Awaitable, Callable, Iterator
@@ -16,9 +15,10 @@ from traceback import walk_tb
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._ipc.loop import soon
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import ConfigError
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 PAUSE_SECONDS: Final = 1.0  # before a failed task restarts; doubles each time
 PAUSE_SECONDS_MAX: Final = 30.0

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import threading
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.loop import LoopThread
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.future import Future
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 STOP_SECONDS: Final = 5.0  # for each service
 

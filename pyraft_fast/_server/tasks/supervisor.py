@@ -12,7 +12,6 @@ own, even if this node is cut off.
 from __future__ import annotations
 
 import asyncio
-import logging
 import secrets
 import threading
 from collections.abc import Callable, Sequence
@@ -20,6 +19,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.loop import run_until_stopped
 from pyraft_fast._ipc.os_threads import start_apart, wait_for_thread
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._platform import steady_seconds
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.runs import (
@@ -35,7 +35,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Calls
 from pyraft_fast.machines._values.answer import Answer
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 LOCK_SECONDS: Final = 6.0
 RENEW_SECONDS: Final = 1.5  # between two renewals

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -58,6 +57,7 @@ from pyraft_fast._commands.upgrades import (
 )
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import DIGESTS_BYTES_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.upgrades.agreement import Program, can, decode, encode, next_agreement
@@ -67,7 +67,7 @@ from pyraft_fast._storage.disk import OS_DISK, Disk
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
 from pyraft_fast.future import Future
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
 NAMES_SHOWN: Final = 10

@@ -15,13 +15,13 @@ import contextlib
 import hashlib
 import hmac
 import itertools
-import logging
 import secrets
 import time
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol, cast
 
 from pyraft_fast import Login, Node
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.zookeeper import wire
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.monitoring import Traffic
@@ -43,7 +43,7 @@ from pyraft_fast._server.zookeeper.znodes import (
 )
 from pyraft_fast.errors import SURELY_NOT, OutOfMemory, RaftException, WrongPass
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 AGAIN_SECONDS: Final = 0.1  # after a write that the cluster has refused for the moment
 PASSWORD_BYTES: Final = 16

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import resource
 import socket
 import time
@@ -15,6 +14,7 @@ from collections.abc import Coroutine
 from typing import Any, Final
 
 from pyraft_fast import Node
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.zookeeper.connection import AGAIN_SECONDS, LOGIN_SECONDS, ZkConnection
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.monitoring import Traffic, answer_word
@@ -22,7 +22,7 @@ from pyraft_fast._server.zookeeper.reaper import Reaper
 from pyraft_fast._server.zookeeper.tree import NoSession, Tree
 from pyraft_fast.errors import RaftException, StartError, Unavailable
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 BACKLOG_BYTES: Final = 256 * 1024 * 1024  # of changes; the largest request causes a tenth of that
 FILES_FREE: Final = 80  # descriptors that are left to the node itself

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import logging
 import re
 import threading
 import zlib
@@ -20,6 +19,7 @@ import msgspec
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._legacy.machines.values import fingerprinted
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Command, Converter, Machine, check_names
 from pyraft_fast.machines._classes.timers import Timer, Timers, TimerTable, firing
@@ -38,7 +38,7 @@ from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
 from pyraft_fast.machines._values.value_type import ValueType
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
 NONE: Final = inspect.Parameter.empty  # in place of a default

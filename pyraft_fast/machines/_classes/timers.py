@@ -7,7 +7,6 @@ no harm if two leaders do that. `_server.stage.timers` has the leader's part.
 
 from __future__ import annotations
 
-import logging
 import re
 from abc import abstractmethod
 from collections import Counter
@@ -23,6 +22,7 @@ import msgspec
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.timer_holds import ALL, clock_correction, hold_name, holds_of
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.tables import StoredDict
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 else:
     M = TypeVar("M")
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MILLISECOND: Final = timedelta(milliseconds=1)

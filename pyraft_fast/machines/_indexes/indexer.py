@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from decimal import localcontext
@@ -11,6 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
 from pyraft_fast.errors import CommandError, Duplicate
 from pyraft_fast.machines._indexes.entries import TOP, Column, Layout, projection
@@ -21,7 +21,7 @@ from pyraft_fast.machines._values.codecs import Codec, Purpose, RecordCodec
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.value_type import noting
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 PAGE_ENTRIES: Final = 64  # taken at a time, where some may be filtered out
 SAMPLE_STRIDE: Final = 64

@@ -9,17 +9,17 @@ from __future__ import annotations
 import dis
 import functools
 import inspect
-import logging
 from collections.abc import Iterator
 from types import CodeType, FunctionType
 from typing import Any, Final, NoReturn
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._state.tables import Field, StoredDict
 from pyraft_fast.machines._state.transaction import GONE
 from pyraft_fast.machines._values.value_type import ValueType
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 PLAIN_TYPES: Final = (int, float, str, bool, type(None))  # for a field that begins as None
 MISSING: Final = object()

@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from datetime import timedelta
@@ -15,6 +14,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.inspect import AnyType, StrType
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.transaction import (
@@ -34,7 +34,7 @@ from pyraft_fast.machines._values.dict_views import (
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.machines._values.value_type import ValueType
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 NONE: Final = object()  # in place of an argument that was not given
 NUMBERS: Final = (int, float, Decimal)

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-import logging
 from collections.abc import Generator
 from functools import lru_cache
 from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import HandlerError, NoAnswer
 from pyraft_fast.future import AwaitableCall, Future
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._failures import subclasses_of
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 R_co = TypeVar("R_co", covariant=True)
 ANSWER_SECONDS: Final = 10.0  # a node answers much sooner, unless the command blocks

@@ -8,7 +8,6 @@ import copy
 import dataclasses
 import dis
 import inspect
-import logging
 import traceback
 from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
@@ -27,6 +26,7 @@ from weakref import WeakSet
 
 import msgspec
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._records import ModelMaker, new_object
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.stored import Stored
@@ -43,7 +43,7 @@ CONSTANT_FACTORIES: Final = (
     Counter, defaultdict,
 )  # fmt: skip
 _WARNED: Final[WeakSet[Any]] = WeakSet()
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 class RecordField(NamedTuple):
