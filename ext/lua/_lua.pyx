@@ -125,8 +125,9 @@ cdef class LuaState:
         """Free the memory that a script took. Only `restore` may follow."""
         clear_heap(&self.bounds.heap)
 
-    def begin(self, journal, /):
+    def begin(self, journal, bint meters_comparisons=False, /):
         """Prepare to run a script with this journal."""
+        self.bounds.meters_comparisons = meters_comparisons
         self.journal = journal
         self.protocol = 2
         self.bounds.heap.is_running = True

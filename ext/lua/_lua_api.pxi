@@ -182,6 +182,7 @@ cdef struct Bounds:
     size_t used, most  # bytes
     bint strict  # whether more than `most` is refused
     bint is_metered  # whether work outside the interpreter is charged; see _lua_meter.pxi
+    bint meters_comparisons  # of long strings, too
     long long steps_left
     long long next_breath  # other threads get a turn when `steps_left` falls below this
     long long reply_left  # steps left for converting the script's result

@@ -25,12 +25,16 @@ cdef enum:
     SAMPLE_STEPS = 97  # instructions between two hooks; a prime, so samples move through a loop
     SAMPLE_CHARGE_MAX = 2000000  # so that one unlucky sample cannot end a script
     OP_CONCAT = 21
+    OP_LT = 24
+    OP_LE = 25
+    FIRST_CONSTANT = 256  # in an operand; lower numbers are registers
     CALL_STEPS = 30  # per command
     LIBRARY_STEPS = 120  # per call of a library function that is written in Python
     VALUE_STEPS = 8  # per value passed between Lua and Python
     NUMBER_TEXT_STEPS = 15  # to format a number
     PASSED_BYTES_PER_STEP = 4
     COPIED_BYTES_PER_STEP = 128
+    COMPARED_BYTES_PER_STEP = 128
 
 
 cdef inline void charge(Bounds* bounds, long long steps) noexcept:
@@ -74,6 +78,23 @@ cdef long long concat_steps(lua_State* lua) noexcept:
     return steps
 
 
+cdef long long comparison_steps(lua_State* lua) noexcept:
+    """The same for `<` and `<=` on two strings in variables, which stop at the first difference."""
+    cdef unsigned int instruction = lua_next_instruction(lua)
+    cdef int left = (instruction >> 23) + 1, right = (instruction >> 14 & 511) + 1
+    cdef size_t at = 0, size
+    cdef const char *one
+    cdef const char *other
+    if instruction & 63 not in (OP_LT, OP_LE) or max(left, right) > FIRST_CONSTANT:
+        return 0
+    size = min(string_bytes(lua, left), string_bytes(lua, right))
+    if size >= COMPARED_BYTES_PER_STEP:
+        one, other = lua_tolstring(lua, left, NULL), lua_tolstring(lua, right, NULL)
+        while at < size and one[at] == other[at]:
+            at += 1
+    return at // COMPARED_BYTES_PER_STEP
+
+
 cdef void sample_steps(lua_State* lua, void* record) noexcept:
     """The hook of a metered script. The instruction it interrupts stands for the 96 before it.
 
@@ -81,7 +102,10 @@ cdef void sample_steps(lua_State* lua, void* record) noexcept:
     that sample is charged 97 * 1,000 steps, which makes 1,000 per round on average.
     """
     cdef Bounds* bounds = bounds_of(lua)
-    charge(bounds, SAMPLE_STEPS + min(SAMPLE_STEPS * concat_steps(lua), SAMPLE_CHARGE_MAX))
+    cdef long long steps = concat_steps(lua)
+    if bounds.meters_comparisons:
+        steps += comparison_steps(lua)
+    charge(bounds, SAMPLE_STEPS + min(SAMPLE_STEPS * steps, SAMPLE_CHARGE_MAX))
     stop_if_over(lua, bounds)
     if bounds.steps_left < bounds.next_breath:
         bounds.next_breath = bounds.steps_left - BREATH_STEPS

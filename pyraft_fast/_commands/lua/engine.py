@@ -175,7 +175,7 @@ class Interpreter:
     ) -> object:
         """Run a script and return its result. Raises NoRoom, ReplyError or CommandError."""
         self._state.restore(self.check(sha, text, function is not None))
-        self._state.begin(journal)
+        self._state.begin(journal, journal.level >= rules.METERED_COMPARISONS)
         self._random.journal = journal
         try:
             if function is None:

@@ -21,6 +21,7 @@ LAST_ENTRY: Final = 6  # XREAD takes the id `+`
 NEWER_ERRORS: Final = 6  # arguments are checked, and errors worded, as in Redis 7.4
 SCRIPTED_WAITS: Final = 6  # scripts may call blocking commands, which return at once
 SHORT_NUMBERS: Final = 6  # a script passes 0.1 to a command as 0.1, not as 0.10000000000000001
+METERED_COMPARISONS: Final = 6  # a script is charged for comparing long strings
 TRIMMED_LAG: Final = 6  # a group's lag leaves out entries that were trimmed before it read them
 REMOVED_FIELDS: Final = 6  # the catalog remembers the removed fields whose data stay
 TIMER_CALLS: Final = 6  # it also remembers the parameters of the writes that timers may call

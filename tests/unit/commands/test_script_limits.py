@@ -205,3 +205,11 @@ def test_a_script_cannot_learn_the_address_of_a_table(node: FakeNode, text: str)
     script = "local function of(value) return TEXT end local a, b = {}, {} return {of(a), of(b)}"
     first, second = node.run("eval", script.replace("TEXT", text), "0")
     assert first == second
+
+
+def test_comparing_long_strings_is_charged_from_level_6_on(node: FakeNode) -> None:
+    setup = f"{SETUP} local same, other = s .. 'x', 'y' .. s"
+    free = rounds(node, "if s < same then end", setup)
+    node.store.agree(node.store.agreement._replace(level=6))
+    assert rounds(node, "if s < same then end", setup) < free / 5
+    assert rounds(node, "if s < other then end", setup) > free / 2
