@@ -79,14 +79,13 @@ class MachineCommand:
             return parameter.form.is_simple and (method.is_write or parameter.intake is None)
 
         lineage, method = self._lineage, self._methods[version]
-        release = lineage.releases[version]
-        executor = self._executor if method.is_write else None
+        release, is_write = lineage.releases[version], method.is_write
         run: CommandRun = CommandRun(
             self._transaction, release.machine, method.name, method.positional,
             [param.form.kind if is_plain(param) else None for param in method.parameters],
             [self._reader(method, parameter) for parameter in method.parameters],
             None if method.more is None else self._reader(method, method.more), method.answer,
-            lambda words, nothing: waiting(lineage, run, executor, words, nothing),
+            lambda words, nothing: waiting(lineage, run, self._executor, words, nothing, is_write),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
         if release is lineage.newest:  # the caller expects its own classes
@@ -193,16 +192,16 @@ def _screen(method: Method) -> GapScreen | None:
 
 def waiting(
     lineage: Lineage, run: CommandRun, executor: MachineExecutor | None, words: Words,
-    nothing: NothingYet,
+    nothing: NothingYet, is_write: bool = False,
 ) -> Wait:  # fmt: skip
     """Block the caller until an item that the command looked at changes.
 
     Identical writes, and writes in the same line, take turns. Each is tried on this node's data
-    before it goes into the log. A read has no `executor`.
+    before it goes into the log. A condition of `node.until` has no `executor`.
     """
-    transaction, is_write = run.transaction, executor is not None
+    transaction = run.transaction
     if transaction.looks is None:
-        if executor is not None and run.name in executor.timer_writes:
+        if is_write and executor is not None and run.name in executor.timer_writes:
             raise CommandError("a write cannot wait while a timer runs it: set another timer")
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
@@ -214,14 +213,19 @@ def waiting(
     share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
     return Wait(
         keys, nothing.seconds, run.answer(nothing.otherwise), takes=is_write,
-        room=lambda key, value: int(_finds(run, executor, words)), share=share,
+        room=lambda key, value: int(_finds(run, executor, words, is_write)), share=share,
     )  # fmt: skip
 
 
-def _finds(run: CommandRun, executor: MachineExecutor | None, words: Words) -> bool:
+def _finds(run: CommandRun, executor: MachineExecutor | None, words: Words, is_write: bool) -> bool:
     """Whether a blocked command could finish now."""
     try:
-        answer = run.read(words) if executor is None else executor.dry_run(run.dry_run, words)
+        if executor is None or (words[0] is run.local_name and not is_write):
+            answer = run.read(words)
+        elif is_write:
+            answer = executor.dry_run(run.dry_run, words)
+        else:  # a client takes the call to the next node if it crashes or hangs on this one
+            answer = executor.run_read(run, words)
     except Exception:  # wake the caller, so that it gets the error
         return True
     return not isinstance(answer, Wait)

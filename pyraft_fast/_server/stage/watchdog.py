@@ -132,10 +132,13 @@ class Watchdog:
 
 def where(frames: Iterable[tuple[FrameType, int]]) -> str:
     """Name the innermost line of the program, as in ", at shop.py:12". Frames go inwards."""
-    own = [
-        (frame.f_code.co_filename, line)
-        for frame, line in frames
-        if not str(frame.f_globals.get("__name__")).startswith("pyraft_fast.")
-    ]
-    own = [frame for frame in own if not any(part in frame[0] for part in LIBRARIES)] or own
+    own: list[tuple[str, int]] = []
+    called: list[tuple[str, int]] = []  # by us, unlike the frames that began this thread
+    for frame, line in frames:
+        place = frame.f_code.co_filename, line
+        is_ours = str(frame.f_globals.get("__name__")).startswith("pyraft_fast.")
+        called = [] if is_ours else [place]
+        if not is_ours and not any(part in place[0] for part in LIBRARIES):
+            own.append(place)
+    own = own or called
     return f", at {own[-1][0]}:{own[-1][1]}" if own else ""

@@ -72,6 +72,12 @@ class Photos(Machine):
             process().machine.fail_in_call(how)
         return 1
 
+    @read(waits=True)
+    def measure_first(self, how: str) -> int:
+        if not self.done:
+            self.wait(30)
+        return self.measure(how)
+
     @read
     def measure_on(self, fatal_nid: str) -> int:
         return self.measure("crash" if process().machine.nid == fatal_nid else "")
@@ -134,6 +140,17 @@ def test_a_read_that_crashes_costs_one_node_wherever_it_is_sent_again(cluster):
     for node in others * 2:
         assert "measure crashed" in cluster.client(node).send("photos.measure", "crash").error
         assert cluster.client(node).call("photos.measure", "") == 1
+    assert lost(cluster) == [first]
+
+
+@pytest.mark.parametrize(("how", "refusal"), [("crash", "crashed"), ("hang", "TRYAGAIN")])
+def test_a_read_that_fails_only_once_it_is_woken_costs_one_node(cluster, how, refusal):
+    first, second = cluster.followers()
+    cluster.client(first).send("photos.measure_first", how)
+    cluster.run(0.1)
+    cluster.client(second).call("photos.shrink", "fine")
+    cluster.run(4)
+    assert refusal in cluster.client(second).send("photos.measure_first", how).error
     assert lost(cluster) == [first]
 
 
