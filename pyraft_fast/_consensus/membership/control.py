@@ -129,12 +129,12 @@ class Control:
             else:
                 await self._wait_for_member(nid, incarnation)
         elif known.addr == addr or args.overwrite:
+            op = "observe" if observes else "rejoin"
+            await self._commit_change(op, nid, addr, incarnation)
             self._driver.log(
                 logging.WARNING,
                 f"node {nid} at {addr} has returned without its files; it starts over as a learner",
             )
-            op = "observe" if observes else "rejoin"
-            await self._commit_change(op, nid, addr, incarnation)
         else:
             raise MembershipError(
                 f"node id {nid} is taken by {known.addr}; "

@@ -405,6 +405,8 @@ class StoreView:
         """Remove an item that is there."""
         self.check_write(name)
         self.remember(name)
+        if self.transaction.has_unknown:
+            self.transaction.unknown.note_removal((self.title, name))
         if self.transaction.savepoint is not None and (
             name in self.set_names or name in self.changes
         ):

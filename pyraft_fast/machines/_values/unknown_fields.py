@@ -117,7 +117,7 @@ class UnknownFields:
         self.unfetched: set[Any] = set()  # the places that the write has only assigned to
         self._by_object: dict[int, Record] = {}
         self._by_contents: dict[Any, list[Record]] = defaultdict(list)
-        self._by_text: dict[int, tuple[str, Record]] = {}  # whole items that have unknown fields
+        self._removed: dict[Any, tuple[Any, Record]] = {}  # the last such item of each class
         self._as_fetched: list[tuple[Record, Any]] = []  # with contents that may have changed since
 
     def note(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
@@ -129,8 +129,12 @@ class UnknownFields:
             self._by_object[id(record.value)] = record
             self._by_contents[contents := record.contents].append(record)
             self._as_fetched.append((record, contents))
+
+    def note_removal(self, place: Any) -> None:
+        """`done[id] = replace(todo.pop(id), ...)` looks like a new item, so it is only logged."""
+        for record in self.by_place.get(place, [])[:1]:
             if not record.path and record.unknown:
-                self._by_text |= {id(text): (text, record) for text in record.texts if text[1:]}
+                self._removed[record.codec.cls] = place, record
 
     def _alike(self, record: Record) -> list[Record]:
         """The objects with its contents. Its original may have been changed before the copy."""
@@ -158,8 +162,8 @@ class UnknownFields:
             )
             if source is None:
                 new.add(record.path)
-                if place is not None and not record.path and not before:
-                    self._count_copy(place, record)
+                if not record.path and record.codec.cls in self._removed:
+                    self._count_losses(*self._removed.pop(record.codec.cls))
                 continue
             taken.add(id(source.value))
             for name, item in source.unknown.items():
@@ -193,23 +197,15 @@ class UnknownFields:
         rival = copied and next((one for one in free if one.data != copied.data), None)
         return None if rival and rival.may_be_copied_to(record) else copied
 
-    def _count_copy(self, place: Any, record: Record) -> None:
-        """Report `done[id] = replace(todo.pop(id), ...)`. It may as well be a new item."""
-        for text in record.texts if self._by_text else ():
-            _, original = self._by_text.get(id(text), (text, None))
-            if original is not None and original.codec.cls is record.codec.cls:
-                self._count_losses(place, original, "stored a changed copy of")
-                return
-
-    def _count_losses(self, place: Any, record: Record, how: str = "replaced") -> None:
+    def _count_losses(self, place: Any, record: Record) -> None:
         for name in record.unknown:
             path = f"{place[0]}{record.path}.{name}"
             count = self.losses[path] = self.losses[path] + 1
             if count & (count - 1) == 0:
                 logger.warning(
-                    "a write has %s a %s in %s[%r], and has lost the field %r, which this "
+                    "a write has replaced a %s in %s[%r], and has lost the field %r, which this "
                     "release does not know (%d so far); to keep it, change the object in place",
-                    how, record.codec.cls.__name__, *place, name, count,
+                    record.codec.cls.__name__, *place, name, count,
                 )  # fmt: skip
 
     def restored(self, place: Any, form: ValueType, stored: bytes, value: Any) -> bytes:

@@ -8,6 +8,7 @@ were accepted, every subject would seem empty.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from itertools import count
 from typing import Final
 
 from pyraft_fast.machines._versions.schema import (
@@ -140,7 +141,8 @@ class Evolution:
         """Check a new field against the data that a removed one has left under its name."""
         if path in self._earlier and not self._fits(self._earlier[path], new):
             name = _name(path)
-            line = _line(name, new, f'name="{name}2"')
+            number = next(at for at in count(2) if f"{path}{at}" not in self._earlier)
+            line = _line(self._stated.get(name, name), new, f'name="{name}{number}"')
             self.losses.append(
                 f"{path} still holds the {' | '.join(self._earlier[path])} of a removed field; "
                 f"store the new one apart, with `{line}`{KEEP}"

@@ -127,6 +127,13 @@ def test_the_data_of_a_removed_field_stay_and_keep_their_type(cluster: Cluster, 
     assert deployed(cluster, PROGRAM) == SHOWN
 
 
+def test_the_name_that_is_advised_for_a_new_field_holds_no_other_data() -> None:
+    removed = {"t[].phone": {"int": {}}, "t[].phone2": {"str": {}}}
+    evolution = Evolution(removed, {}, ())
+    evolution.bring_back("t[].phone", {"str": {}})
+    assert '`phone: Annotated[str, Stored(name="phone3")]`' in evolution.losses[0]
+
+
 def test_drops_deletes_a_removed_field_and_frees_its_name(cluster: Cluster) -> None:
     without = PROGRAM.replace("    votes: int = 0\n", "")
     deployed(cluster, without.replace("(Machine)", '(Machine, drops=["tickets[].votes"])'))
@@ -433,14 +440,15 @@ def test_items_that_become_like_each_other_keep_their_own_unknown_fields() -> No
     assert owners(new, second) == {"a": "ann", "b": "bob"}
 
 
-def test_a_changed_copy_under_another_key_is_logged_for_the_field_that_it_loses(caplog) -> None:
+@pytest.mark.parametrize("key", ["a", "b"])
+def test_a_changed_copy_of_a_popped_item_is_logged_for_the_field_that_it_loses(caplog, key) -> None:
     old, new, first = two_releases([("plan", str), ("cents", int)])
     first(lambda m: m.t.update(a=new("free", 1, "ann")))
     second = Bench(machine({"t": dict[str, old]}), before=first)
     second(lambda m: m.t.update(fresh=old("paid", m.t["a"].cents + 1)))
     assert "has lost" not in caplog.text
-    second(lambda m: m.t.update(b=replace(m.t.pop("a"), cents=2)))
-    assert "stored a changed copy of" in caplog.text
+    second(lambda m: m.t.update({key: replace(m.t.pop("a"), plan="paid")}))
+    assert "in m.t['a'], and has lost the field" in caplog.text
 
 
 def test_only_a_copy_gets_the_unknown_fields_of_another_item() -> None:
