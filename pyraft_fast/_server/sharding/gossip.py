@@ -15,6 +15,10 @@ from pyraft_fast._server.sharding.state import FIRST, GroupMember, Listing
 from pyraft_fast._server.sharding.topology import Report
 from pyraft_fast.errors import RaftException
 
+STOPPING_ADVICE: Final = (
+    "Under --groups, restart the machines one at a time with a lower number, because stopping a "
+    "node stops its machine. Otherwise stop its nodes. Then delete its files"
+)
 POLL_SECONDS: Final = 0.3
 HURRIED_SECONDS: Final = 0.1  # while a group elects a leader
 ANSWER_SECONDS: Final = 0.5
@@ -89,8 +93,7 @@ class Gossip:
                 if is_refused and not topology.is_removed:
                     topology.is_removed = True
                     replica.host.log_warn(
-                        "this group has been removed from the cluster; stop its nodes and delete "
-                        "their files"
+                        f"this group has been removed from the cluster. {STOPPING_ADVICE}"
                     )
             else:
                 self._receive(group, report)

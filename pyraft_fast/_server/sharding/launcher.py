@@ -25,7 +25,7 @@ from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OS_DISK
 from pyraft_fast._storage.manifest import remains
 from pyraft_fast._storage.segments import is_blank
-from pyraft_fast.errors import ConfigError, StartError
+from pyraft_fast.errors import ConfigError, StartError, StorageError
 
 logger = get_logger(__name__)
 
@@ -42,6 +42,8 @@ def _was_used(folder: str, nid: str) -> bool:
         if names.segments(os.listdir(folder), nid):
             return not is_blank(OS_DISK, folder, nid)
         return bool(remains(folder, nid))
+    except StorageError:  # its own node says what is damaged, and the other groups run
+        return True
     except OSError:
         return False
 
@@ -58,7 +60,9 @@ def _check(argv: Sequence[str], args: argparse.Namespace) -> None:
     if found and found[0] != 0:
         raise StartError(
             f"{folder_of(args.folder, found[0])} has data but group 0 has none, and a new group 0 "
-            "would serve the same slots; move all group folders away to rejoin or to start over"
+            "would serve the same slots. If other machines still serve group 0, keep the folder: "
+            "start with --group 0 in place of --groups until this node is ready, then as usual. To "
+            "start over without the data, move all group folders away"
         )
     if left_out := [number for number in found if number >= args.raft_group_count]:
         logger.warning("the groups %s have files here, but --groups leaves them out", left_out)

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple, TextIO
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._limits import SLOTS
 from pyraft_fast._progress import ProgressLine
+from pyraft_fast._server.sharding.gossip import STOPPING_ADVICE
 from pyraft_fast._server.sharding.slots import Slots
 from pyraft_fast._server.sharding.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS
 from pyraft_fast._tools.data.connection_flags import (
@@ -89,7 +90,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
         progress.clear()
         for group in () if args.dry_run else sorted(set(args.remove)):
             clients[FIRST].command("CLUSTER", "FORGET", _describe(clients[group])["leader_id"])
-            out.write(f"group {group} has left the cluster; stop its nodes\n")
+            out.write(f"group {group} has left the cluster. {STOPPING_ADVICE}\n")
     out.write("nothing was changed\n" if args.dry_run else "the slots are spread evenly\n")
     return 0
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import socket
 import urllib.request
@@ -11,7 +12,7 @@ import redis
 
 from pyraft_fast.client import Client
 from pyraft_fast.errors import Moved
-from tests.e2e.cluster import Node, alive, children_of, eventually
+from tests.e2e.cluster import Node, alive, children_of, connect, eventually
 from tests.e2e.sharding.nodes import KEYS, ask, free_ports, groups, tool
 from tests.support.certificates import Authority
 
@@ -236,3 +237,44 @@ def test_groups_talk_over_tls(tmp_path):
     with groups(tmp_path, 2, *flags, f"--tls-ca-cert-file={authority.file}", **options) as made:
         made.ask(1, "SET", "foo", 1)
         assert made.ask(made.move("foo"), "GET", "foo") == "1"
+
+
+@pytest.mark.long
+def test_two_machines_that_each_have_another_group_damaged_rejoin(tmp_path):
+    first, second, third = nodes = [Node(nid, tmp_path / nid, free_ports(4)) for nid in "123"]
+    members = "-e", ",".join(f"{node.nid}/{node.addr}" for node in nodes)
+
+    def voters(port):
+        with connect(port) as client:
+            info = client.info("raft")
+        return info["raft_ready"] and all(nid in str(info["raft_voters"]) for nid in "123")
+
+    def are_whole():
+        return all(voters(node.port + step) for node in nodes for step in (0, 2))
+
+    try:
+        for node in nodes:
+            node.start("--groups", "2", *members)
+        eventually(are_whole, 60, third.text)
+        with Client(third.addr) as client:
+            assert [client.command("SET", key, key) for key in KEYS] == ["OK"] * len(KEYS)
+        first.stop()
+        second.stop()
+        for file in first.folder.glob("raft_*"):
+            file.unlink()
+        for file in (second.folder / "group-1").glob("*.log"):
+            file.write_bytes(b"x" * 5000)
+        second.start()
+        eventually(lambda: "the other groups go on" in second.text(), 60, second.text)
+        shutil.rmtree(second.folder / "group-1")
+        assert first.start().process.wait(60) == 1 and "start with --group 0" in first.text()
+        first.start("--group", "0", *members)
+        eventually(lambda: voters(first.port), 60, first.text)
+        first.stop()
+        first.start("--groups", "2", *members)
+        eventually(are_whole, 60, second.text)
+        with Client(first.addr) as client:
+            assert [client.command("GET", key) for key in KEYS] == KEYS
+    finally:
+        for node in nodes:
+            node.cleanup()
