@@ -105,7 +105,8 @@ class Registry(MachineVersions):
         ]
         found += [
             f"{name}.{field} is no longer declared, and its data stay; to delete them, give the "
-            f"class version={lineage.version + 1} and drops=[{field!r}]"
+            f"class version={lineage.version + 1} and drops=[{field!r}], with the present class in "
+            f"earlier=[...] and since={lineage.version} on its commands"
             for name, lineage in self.lineages.items()
             for field in lineage.entry.removed
             if "." not in field and field not in lineage.newest.schema
