@@ -34,6 +34,7 @@ from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.stage.suspects import (
     ENDLESS_LIMIT_SECONDS,
     GUILTY_COMMAND_SECONDS,
+    QUICK_MS_MAX,
     REPORT_SECONDS_MAX,
     TIMER_FOR,
     CallId,
@@ -53,6 +54,13 @@ LONG_CALL_MS: Final = 1000  # after which another node's call is logged
 STUCK_READ_MS: Final = 3000  # less than a client waits before it tries the next node
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
+
+
+def _stuck(command: str, nid: str) -> TryAgain:
+    return TryAgain(
+        f"'{command}' was not executed: node {nid} has been running the same call for seconds. If "
+        "it never ends, restart that node with kill -9"
+    )
 
 
 class CallSupervisor:
@@ -180,6 +188,8 @@ class CallSupervisor:
         words = calls[place]
         call_id = self._id_of(words)
         if self.suspects.known:
+            if nid := self.suspects.node_stuck_in(call_id):  # it tries writes that seem idle
+                return self._executor.abort(_stuck(call_id[0], nid))
             trial = self.suspects.trial_of(call_id, self._settings.write_seconds_max)
             result = trial and self._isolate(calls, place, failure, call_id, trial)
             if result:
@@ -194,7 +204,8 @@ class CallSupervisor:
     def _dry_run(self, run: Callable[[Any], Any], words: list[Any]) -> Any:
         """Try a write on this node. Returns NotImplemented for one that is left to the stage."""
         call_id = self._id_of(words)
-        if self.suspects.known and self.suspects.trial_of(call_id, 0) is not None:
+        suspects, began = self.suspects, self._system.monotonic()
+        if suspects.known and (suspects.node_stuck_in(call_id) or suspects.trial_of(call_id, 0)):
             return NotImplemented
         self.watchdog.begin(False)
         report_crashes(self._mark, self._signalling)
@@ -204,6 +215,9 @@ class CallSupervisor:
             raise self._executor.abort(self._interrupted(call_id, error))[3] from None
         finally:
             self.end()
+            if self._system.monotonic() - began > QUICK_MS_MAX / 1000:
+                # Consensus would report the end only after the leader has got the same call.
+                self._link.send_note("", call_mark.RunningCall().encode())
 
     def _run_read(self, run: Any, words: list[Any]) -> Any:
         """Run a read, or a write's validators. TryAgain if another node is stuck in the same call.
@@ -218,10 +232,7 @@ class CallSupervisor:
             return run.read(words)
         for nid, (call_id, expiry) in self._stuck_reads.items() if self._stuck_reads else ():
             if call_id == (run.name, checksum) and self._system.monotonic() < expiry:
-                raise TryAgain(
-                    f"'{run.name}' was not executed: node {nid} has been running the same call for "
-                    "seconds. If it never ends, restart that node with kill -9"
-                )
+                raise _stuck(run.name, nid)
         if self._crashed_reads and (run.name, checksum) in self._crashed_reads.values():
             self._try_read(run, words, (run.name, checksum))
         self._serial += 1

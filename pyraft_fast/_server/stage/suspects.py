@@ -154,6 +154,13 @@ class Suspects:
                 return command
         return ""
 
+    def node_stuck_in(self, call_id: CallId) -> str:
+        """The node that has been running this very call for a while in this term, or ""."""
+        suspect = self.known.get(call_id)
+        if suspect is None or not suspect.is_slow or suspect.term < self._term():
+            return ""
+        return suspect.nid if self._monotonic() - suspect.since < 3 * REPORT_SECONDS_MAX else ""
+
     def last_verdict(self) -> tuple[CallId, Suspect] | None:
         """The guilty call that has failed most recently."""
         guilty = [pair for pair in self.known.items() if pair[1].is_guilty]

@@ -100,7 +100,8 @@ class MachineExecutor(Executor):
                 transaction.notes.unseal()
             if type(answer) is Wait:
                 return packb([WAIT, _pack_wait(answer), []]), [], 0, answer
-            if find is not None and answer is not None and type(answer) is not int:
+            is_small = answer is None or (type(answer) is int and answer.bit_length() <= 64)
+            if find is not None and not is_small:
                 _check_sendable(name, answer)
             changes, deltas, size = transaction.captured, [], 0
             for change in changes:

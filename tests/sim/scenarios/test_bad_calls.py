@@ -33,8 +33,8 @@ class Photos(Machine):
     def shrink(self, how: str, number: int = 0) -> int:
         if how == "nothing":
             return 0
-        if how in ("slow", "brisk"):
-            process().take_time(0.4 if how == "slow" else 0.05)
+        if how in ("sluggish", "slow", "brisk"):
+            process().take_time({"sluggish": 1, "slow": 0.4, "brisk": 0.05}[how])
         elif how == "killed" and process().machine.sandbox is None:
             process().machine.fail_in_call("crash")
         elif how in ("crash", "hang"):
@@ -191,6 +191,24 @@ def test_slow_calls_of_a_write_that_used_to_change_nothing_are_not_all_run_twice
     replies = [other.send("photos.shrink", "slow") for other in others]
     assert sorted(reply.result() for reply in replies) == [*range(1, 9)]
     assert max(reply.seconds for reply in replies) < 10 * 0.4
+
+
+def test_a_write_that_used_to_change_nothing_hangs_one_node_wherever_it_is_sent_again(cluster):
+    clients = [cluster.client(node) for node in (*cluster.followers(), cluster.leader())]
+    for client in clients * 100:
+        client.call("photos.shrink", "nothing")
+    clients[0].send("photos.shrink", "hang")
+    cluster.run(1)
+    for client in clients[1:]:
+        assert client.send("photos.shrink", "hang").error.startswith("TRYAGAIN")
+    assert len(lost(cluster)) == 1
+
+
+def test_a_slow_write_that_a_follower_has_tried_is_not_taken_for_a_stuck_one(cluster):
+    client = cluster.client(cluster.follower())
+    for _ in range(100):
+        client.call("photos.shrink", "nothing")
+    assert client.call("photos.shrink", "sluggish") == 1
 
 
 def test_a_verdict_outlasts_the_restart_of_each_node(cluster):
