@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import faulthandler
+import linecache
 import os
 import re
 import resource
@@ -89,7 +90,8 @@ def suspect(node, ran_ms=0):
 def test_python_code_is_interrupted_at_the_limit_and_undone(node):
     with node.client() as client:
         first, error, last = client.ask("photos.add a", "photos.add b loop", "photos.add c")
-        assert re.match(rf"-ERR photos.add was interrupted after 1 s, at {__file__}:3\d", error)
+        named = re.match(rf"-ERR photos.add was interrupted after 1 s, at {__file__}:(\d+)", error)
+        assert re.search(r"while|suppress|sizes\.get", linecache.getline(__file__, int(named[1])))
         assert first == os.getpid() != last, "later calls of the command are isolated"
         assert client.ask("photos.show") == [["a", 1, 0], ["c", 1, 0]]
     assert any(re.match(rf"photos.add has run for 0 s, at {__file__}", one) for one in node.lines)
