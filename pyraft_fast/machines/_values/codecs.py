@@ -647,6 +647,8 @@ class RecordCodec(Codec):
             return self.lift_argument(data, purpose)
         fields = self._lift_fields(data, purpose)
         made = fields if self._rebuild is None else self._rebuild(fields)
+        if purpose.is_strict and self.post_init is not None:
+            records.check_struct(made)
         return self.lift_extras(made, data) if self.has_extras or purpose.is_call else made
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:

@@ -180,15 +180,16 @@ def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
     if has_setters:
         checks.append(partial(_check_rebuilt, rebuilder(cls), names))
     if issubclass(cls, msgspec.Struct) and post_init_of(cls):
-        checks.append(partial(_check_struct, names))
+        checks.append(check_struct)
     if constants := _constants_of(cls):
         checks.append(partial(_check_constants, constants))
     return tuple(checks)
 
 
-def _check_struct(names: list[str], value: Any) -> None:
-    """Run its hook on a copy."""
-    type(value)(**copy.deepcopy({name: getattr(value, name) for name in names}))
+def check_struct(value: Any) -> None:
+    """Run a struct's hook on a copy. Other classes' hooks check only arguments."""
+    if isinstance(value, msgspec.Struct):
+        type(value)(**copy.deepcopy(msgspec.structs.asdict(value)))
 
 
 def _check_rebuilt(rebuild: Any, names: list[str], value: Any) -> None:

@@ -126,6 +126,13 @@ def test_code_that_runs_at_every_load_cannot_spoil_a_stored_value() -> None:
     assert run(lambda m: (m.accounts[1].balance, m.money.cents)) == (5, 100)
 
 
+def test_an_entry_of_level_4_is_undone_by_a_structs_check_as_it_was() -> None:
+    run = Bench(machine({"accounts": dict[int, Account]}), level=4)
+    run(lambda m: m.accounts.update({1: Account(5)}))
+    with pytest.raises(CommandError, match="overdrawn"):
+        run(lambda m: setattr(m.accounts[1], "balance", -1))
+
+
 @pytest.mark.parametrize("frozen", [False, True])
 def test_a_stored_struct_stays_readable_when_its_check_stops_holding(frozen) -> None:
     today = [1]
