@@ -138,7 +138,7 @@ RELEASED: Final[list[Bug]] = [
         "endless-write",
         "the other nodes do not hear of a write that hangs",
         ("_consensus.call_watch:CallWatch._poll", "self._send(call.encode())", "pass"),
-        seeds=23,
+        seeds=65,
     ),
     bug(
         "slow-timers-hold-all",

@@ -175,8 +175,10 @@ class Progress:
             for seconds, machine in ((0, follower), (1.5, leader)):
                 self.world.harness.after(seconds, self._read_and_crash, machine)
             return
-        for seconds in (0, 1.5, 3):
-            words = self.choice((["misbehave", how, "x"], ["misbehave_later", how, "x", "1"]))
+        ways = ["misbehave", how, "x"], ["misbehave_later", how, "x", "1"]
+        first = self.choice(ways)
+        other = ways[1 - ways.index(first)]
+        for seconds, words in (0, first), (1.5, first), (3, first), (3.5, other):
             self.world.harness.after(seconds, self.send, follower, f"office.{words[0]}", *words[1:])
 
     def _read_and_crash(self, machine: Machine) -> None:
