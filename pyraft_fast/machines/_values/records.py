@@ -172,7 +172,8 @@ def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
     """The functions that raise for an instance that would not come back as it is."""
     if issubclass(cls, dict):
         return ()
-    names, checks = [field.name for field in slots_of(cls)], []
+    names = [field.name for field in slots_of(cls)]
+    checks: list[Callable[[Any], None]] = []
     declared = [inspect.getattr_static(cls, name, None) for name in names]
     has_setters = dataclasses.is_dataclass(cls) and any(
         hasattr(one, "__set__") and not inspect.ismemberdescriptor(one) for one in declared
