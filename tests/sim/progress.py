@@ -11,6 +11,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._consensus.call_watch import POLL_SECONDS
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.stage.stage import BATCH_SLICE_SECONDS
@@ -177,7 +178,8 @@ class Progress:
             return
         ways = ["misbehave", how, "x"], ["misbehave_later", how, "x", "1"]
         first = self.choice(ways)
-        other = ways[1 - ways.index(first)]
+        is_named = leader.host.store.level >= rules.NAMED_TIMERS  # else a timer counts apart
+        other = ways[1 - ways.index(first)] if is_named else first
         for seconds, words in (0, first), (1.5, first), (3, first), (3.5, other):
             self.world.harness.after(seconds, self.send, follower, f"office.{words[0]}", *words[1:])
 
