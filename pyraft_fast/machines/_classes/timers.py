@@ -104,6 +104,7 @@ class TimerTable(StoredDict):
         self._by_clock: Index[Timer] = Index(title, "clock", "due").over(self)
         self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)
         self._serial = 0
+        self._firing: Timer | None = None
 
     def name_of(self, key: Any) -> str:
         """Any key counts as its text. A set's is sorted, since its order differs by process."""
@@ -164,7 +165,9 @@ class TimerTable(StoredDict):
                 for form, at in _with_records(method, words):
                     data = decode(encode(words[at]))
                     words[at] = transaction.unknown.restore(None, form, data, values[at])
-            timer = Timer(command, words, due, 0, "", clock)
+            timer, firing = Timer(command, words, due, 0, "", clock), self._firing
+            if firing is not None and firing.command == command and due <= self._due(firing):
+                timer.due = self._now  # or it would stay ahead of all later timers for ever
             self[self._new_key() if key is None else key] = timer
 
         return set_timer
@@ -240,6 +243,7 @@ class TimerTable(StoredDict):
                 timer.error = ""
             return True
         del self[key]  # first, since the command may set it again
+        self._firing = timer
         try:
             arguments = self._arguments(timer.command, timer.arguments)
             method = self._writes[timer.command]
@@ -248,6 +252,8 @@ class TimerTable(StoredDict):
             method.positional(machine, *arguments)
         except Unavailable as refusal:  # the leader would take it for an outage, and try at once
             raise CommandError(str(refusal)) from refusal
+        finally:
+            self._firing = None
         return True
 
     def _is_held(self, key: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import zlib
 from typing import Any
 
@@ -36,6 +37,21 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     withdrawn: dict[str, Labels] = {}  # enum members that a release had before a rollback
     calls: dict[str, Labels] = {}  # what the arguments of its timers stand for, by command
     secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
+
+    @property
+    def schema_with_removed(self) -> Schema:
+        """The schema, and the machine's own fields that have only been left behind."""
+        return {name: kind for name, kind in self.removed.items() if "." not in name} | self.schema
+
+    def withdrawn_from(self, field: str) -> Labels:
+        """The withdrawn members that a field may hold, except those of data that were dropped."""
+        removed = tuple(f"{path}{end}" for path in self.removed for end in ".[")
+        return {
+            path: names
+            for path, names in self.withdrawn.get(field, {}).items()
+            if path in self.labels.get(field, {})
+            or (field + re.sub(r"(?<!keys)\(.*?\)", "", path) + ".").startswith(removed)
+        }
 
     def but(self, **changes: Any) -> CatalogEntry:
         """A copy with some fields changed."""

@@ -197,9 +197,7 @@ class MigrationDriver:
         if page is NotImplemented:
             self.progress = f"filling {field} in a separate process"
             with closing(self._fork(lambda: pages)) as child:
-                yield from _until(lambda: not child.is_running or not self.is_shared(release))
-                if child.is_running:
-                    raise TryAgain
+                yield from self._join(child, release)
                 for page in child.results():
                     yield from self._send_page(release, field, *page)
 
@@ -266,12 +264,12 @@ class MigrationDriver:
         fits = self._guarded(release, rehearse) if is_safe else NotImplemented
         if fits is NotImplemented:
             with closing(self._fork(lambda: [migration.rehearse()])) as child:
-                yield from _until(lambda: not child.is_running)
+                yield from self._join(child, release)
                 (fits,) = child.results()
         yield from self._await_others(REHEARSED)
         if any(self._others(are_later=True)):  # they could not rehearse, and must not fail later
             with closing(self._fork(self._rehearse_all)) as child:
-                yield from _until(lambda: not child.is_running)
+                yield from self._join(child, release)
                 [*child.results()]
         nid = self._cluster.host.nid
         name = f"before-{lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
@@ -330,6 +328,12 @@ class MigrationDriver:
 
         return ForkedJob(detached, self._cluster.folder)
 
+    def _join(self, child: ForkedJob, release: Release) -> Job:
+        """Wait for a child. TryAgain if the release that it works for is rolled back meanwhile."""
+        yield from _until(lambda: not child.is_running or not self.is_shared(release))
+        if child.is_running:
+            raise TryAgain
+
     def _save(self, path: str, waits: bool) -> Job:
         saved = Future(("snapshot",))
         has_begun = self._cluster.save(saved, path)
@@ -347,9 +351,7 @@ class MigrationDriver:
         for field in migration.prefilled:
             yield from self._fill(migration.release, field)
         with closing(self._fork(migration.export)) as child:
-            yield from _until(lambda: not child.is_running or not self.is_shared(migration.release))
-            if child.is_running:
-                raise TryAgain
+            yield from self._join(child, migration.release)
             for title, items in child.results():
                 yield from self._submit(MIGRATE, "load", title, items)
 

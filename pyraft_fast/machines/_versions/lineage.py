@@ -102,6 +102,8 @@ class Release:
             for name, form in forms.items()
             for path in form.traits.dropped
         }
+        steps = self.shape.steps
+        self.migrated = {*steps, *(step.source for step in steps.values()), *self.shape.drops}
         # The fields whose values may lack a default, and those where it is a generated one.
         self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
         self.with_generated = [name for name, form in forms.items() if form.has_generated]
@@ -138,7 +140,7 @@ class Release:
             f"{self.machine.machine_name}.{name} has no converter, but holds {cls.__name__} like "
             f"{converted[cls]}; if its meaning has changed, write a "
             f"@converts({self.shape.attribute(name)!r}) too"
-            for name in sorted(forms.keys() - {*steps, *self.shape.drops})
+            for name in sorted(forms.keys() - self.migrated)
             for cls in forms[name].classes
             if cls in converted
         ]
@@ -197,7 +199,7 @@ class Release:
             found = losses(field, stored.schema[field], self.schema.get(field), may_grow)
         own = self.labels.get(field, {})
         found = found or relabelings(field, stored.labels.get(field, {}), own)
-        return found or reuses(field, stored.withdrawn.get(field, {}), own)
+        return found or reuses(field, stored.withdrawn_from(field), own)
 
     def timer_losses(self, command: str, stored: catalog.CatalogEntry) -> list[str]:
         """Why this class would misread the arguments of the timers that wait for a write."""
@@ -310,13 +312,11 @@ class Lineage:
             release.machine._fields.is_incomplete = bool(lacking - release.tables.keys())
             for name, table in release.tables.items():
                 table.is_incomplete = name in lacking
-            for name in release.shape.steps.keys() & release.tables.keys():
-                table = release.tables[name]
                 if release.version != entry.version or name not in entry.converting:
                     table.conversion = None
                 elif entry.is_computed:
                     table.conversion = Conversion(table)
-                else:
+                elif name in release.shape.steps:
                     resume_conversion(table, release.shape.steps[name], entry.converting[name])
 
     def _kept_fields(self, release: Release) -> set[str]:
@@ -335,9 +335,13 @@ class Lineage:
         """The fields whose values lack none of the defaults of a class."""
         entry = self._entry
         names = self._kept_fields(release).intersection(entry.complete) if entry.complete else set()
-        if entry.calls != release.calls:  # the records in their arguments may have new fields
+        if not self._has_calls(release):  # the records in their arguments may have new fields
             names -= release.shape.timers.keys()
         return {name for name in names if entry.schema[name] == release.schema[name]}
+
+    def _has_calls(self, release: Release) -> bool:
+        """The catalog also keeps the calls of other releases, since their timers may still wait."""
+        return release.calls.items() <= self._entry.calls.items()
 
     def record(self, release: Release) -> dict[str, Any]:
         """The fields of the catalog entry while a class is in charge."""
@@ -355,7 +359,7 @@ class Lineage:
             # Earlier classes could not read what a retyped field is going to hold.
             found["former"] = [at for at in former if at < 0] if self._retyped(release) else former
         if self.transaction.store.level >= rules.REMOVED_FIELDS:
-            found["removed"], found["calls"] = self._removed(release), release.calls
+            found["removed"], found["calls"] = self._removed(release), entry.calls | release.calls
             found["dropped"] = sorted(release.dropped.keys() & entry.dropped)
             found["secrets"], found["withdrawn"] = release.secrets, self._withdrawn(release)
         return found
@@ -367,8 +371,8 @@ class Lineage:
 
     def _removed(self, release: Release) -> Schema:
         """The fields whose data stay while a class is in charge that does not declare them."""
-        entry, replaced = self._entry, self._replaced(release)
-        removed = dict(entry.removed)
+        entry, removed = self._entry, dict(self._entry.removed)
+        migrated = release.migrated if release.version != entry.version else ()
         for name in entry.schema:
             if self.holds(name, entry.schema):
                 removed |= release.evolution(name, entry).removed
@@ -376,16 +380,19 @@ class Lineage:
         return {
             path: described
             for path, described in removed.items()
-            if path not in gone and re.split(r"[.[]", path)[0] not in replaced
+            if path not in gone and re.split(r"[.[]", path)[0] not in migrated
         }
 
     def _withdrawn(self, release: Release) -> dict[str, Labels]:
         """The enum members that stored values may have, though this class lacks them."""
-        entry, replaced = self._entry, self._replaced(release)
+        entry, schema = self._entry, self._entry.schema_with_removed
         found = {
-            name: withdrawn([entry.withdrawn.get(name, {}), entry.labels.get(name, {})], own)
-            for name, own in release.labels.items()
-            if name in entry.schema and name not in replaced and self.holds(name, entry.schema)
+            name: withdrawn(
+                [entry.withdrawn_from(name), entry.labels.get(name, {})],
+                release.labels.get(name, {}),
+            )
+            for name in schema.keys() - self._replaced(release)
+            if self.holds(name, schema)
         }
         return {name: lost for name, lost in found.items() if lost}
 
@@ -406,7 +413,7 @@ class Lineage:
         if (entry.version, entry.schema) != (release.version, release.schema):
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
-        has_calls = (entry.calls, entry.secrets) == (release.calls, release.secrets)
+        has_calls = self._has_calls(release) and entry.secrets == release.secrets
         has_calls = has_calls or self.transaction.store.level < rules.TIMER_CALLS
         has_drops = release.dropped.keys() >= {*entry.dropped}
         return has_defaults and has_calls and has_drops and entry.labels == release.labels
@@ -491,10 +498,11 @@ class Lineage:
 
     @property
     def described(self) -> catalog.CatalogEntry:
-        """The version, schema and labels of the state, as far as they are known."""
+        """The state as a migration finds it, with the fields that are no longer declared."""
         release = self.releases.get(self.version)
         known = self.entry.labels or (release.labels if release else {})
-        return self.entry.but(version=self.version, schema=self.schema, labels=known)
+        entry = self.entry.but(version=self.version, schema=self.schema, labels=known)
+        return entry.but(schema=entry.schema_with_removed)
 
     def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""
@@ -519,11 +527,11 @@ class Lineage:
         if release is None:
             return
         found = [f"{name} is still being converted" for name in entry.converting
-                 if name not in release.shape.steps]  # fmt: skip
+                 if not (entry.is_computed or name in release.shape.steps)]  # fmt: skip
         if not self._is_former(release):
             found += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():
-                found += release.evolution(name, entry).losses
+                found += release.losses(name, entry)
         for name in entry.calls:
             changes = release.timer_losses(name, entry)
             tables = [release.tables[field] for field in release.shape.timers] if changes else []

@@ -199,7 +199,7 @@ class Migration:
                     )
             old = self._stored.labels.get(step.source, {})
             found = found or relabelings(step.source, old, names)
-            lost = self._stored.withdrawn.get(step.source, {})
+            lost = self._stored.withdrawn_from(step.source)
             for loss in found or reuses(step.source, lost, names):
                 raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
 
@@ -239,7 +239,7 @@ class Migration:
             return loss
         if name not in self.release.schema:
             dropping = f"delete all of it with drops=[{name!r}]"
-            return f"{loss}; carry it over with @converts, or {dropping}"
+            return f"{loss}; declare it again, carry it over with @converts, or {dropping}"
         if loss.startswith(f"{name}.keys()") and name in self.release.tables:
             return (
                 f"{loss}; keep {name} as it was, fill a dict with another name from it in "
@@ -324,10 +324,9 @@ class Migration:
 
     def _check_losses(self) -> None:
         """Refuse to leave data behind that the new class cannot read."""
-        handled = {*self._drops, *self._steps, *(step.source for step in self._steps.values())}
         fields = self.release.machine._fields
         for name, stored in self._schema.items():
-            if name in handled or not self._holds(name):
+            if name in self.release.migrated or not self._holds(name):
                 continue
             for loss in self.release.losses(name, self._stored):
                 if TABLE in stored:

@@ -177,11 +177,11 @@ def renamings(old: Labels, new: Labels) -> list[str]:
 
 
 def withdrawn(old: list[Labels], new: Labels) -> Labels:
-    """The numbered members that the enums in `new` have lost. The data may still hold them."""
+    """The numbered members that `new` lacks, with or without their field. Data may hold them."""
     found: Labels = {}
-    for path, names in (pair for labels in old for pair in labels.items() if pair[0] in new):
+    for path, names in (pair for labels in old for pair in labels.items()):
         for name, stored in names.items():
-            if stored.lstrip("-").isdigit() and stored not in new[path].values():
+            if stored.lstrip("-").isdigit() and stored not in new.get(path, {}).values():
                 found.setdefault(path, {})[name] = stored
     return found
 

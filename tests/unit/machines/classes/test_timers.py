@@ -120,6 +120,39 @@ def test_a_timer_can_set_itself_again_with_exact_arguments(cluster: Cluster) -> 
     assert cluster[Desk].names() == [repr(note)] * 3
 
 
+def test_timers_that_repeat_at_a_past_time_do_not_starve_the_others() -> None:
+    class Loop(Machine):
+        timers: Timers
+        rounds: int = 0
+        is_over: bool = False
+
+        @write
+        def start(self) -> None:
+            past = self.now - timedelta(days=1)
+            for _ in range(BATCH_TIMERS_MAX):
+                self.timers.at(past).again(past)
+            self.timers.after(0).end()
+
+        @write
+        def again(self, due: datetime) -> None:
+            self.rounds += 1
+            if not self.is_over and self.rounds < 10 * BATCH_TIMERS_MAX:
+                self.timers.at(due).again(due)
+
+        @write
+        def end(self) -> None:
+            self.is_over = True
+
+        @read
+        def count(self) -> int:
+            return self.rounds
+
+    with Cluster(Loop, nodes=1) as cluster:
+        cluster[Loop].start()
+        cluster.pass_time(1)
+        assert cluster[Loop].count() == 2 * BATCH_TIMERS_MAX
+
+
 def test_timers_outlast_failovers_restarts_and_outages(cluster: Cluster) -> None:
     for at, name in enumerate("abc"):
         cluster[Desk].plan(name, 100 * (at + 1))

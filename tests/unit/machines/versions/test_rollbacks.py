@@ -1,0 +1,117 @@
+"""The data of a field that a rollback has left behind keep their meaning in later releases."""
+
+from enum import Enum
+from typing import Any
+
+import pytest
+
+from pyraft_fast import Timers, converts, write
+from pyraft_fast.errors import CommandError
+from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import account
+
+KEPT = {"bills": dict[str, int]}
+BOTH = {**KEPT, "invoices": dict[str, int]}
+OLD = Enum("OLD", "BOOKED CANCELLED")
+NEW = Enum("NEW", "BOOKED PAID CANCELLED")
+
+
+def deployed(before: Bench | None, fields: dict[str, Any], body: Any = (), **options: Any) -> Bench:
+    return Bench(machine(fields, body, **options), before=before).migrate()
+
+
+def migrated(before: Bench, fields: dict[str, Any], body: Any = (), **options: Any) -> Bench:
+    earlier = [before.lineage.newest.shape.kind]
+    return deployed(before, fields, body, version=2, earlier=earlier, **options)
+
+
+def rolled_back(fields: dict[str, Any], fill: Any, body: Any = ()) -> Bench:
+    first = deployed(None, KEPT)
+    first(lambda m: m.bills.update(old=5))
+    second = deployed(first, fields, body)
+    second(fill)
+    return deployed(second, KEPT)
+
+
+@pytest.fixture
+def first() -> Bench:
+    return rolled_back(BOTH, lambda m: m.invoices.update(new=8))
+
+
+def to_cents(field: str, source: str | None = None) -> dict[str, Any]:
+    def convert(old: int) -> int:
+        return old * 100
+
+    return {"convert": converts(field, source=source)(staticmethod(convert))}
+
+
+def test_a_move_does_not_replace_them(first: Bench) -> None:
+    with pytest.raises(CommandError, match="would overwrite the data in invoices"):
+        migrated(first, BOTH, to_cents("invoices", "bills"))
+
+
+def test_a_migration_must_declare_convert_or_drop_them(first: Bench) -> None:
+    advice = r"declare it again, carry it over with @converts, or .* drops=\['invoices'\]"
+    with pytest.raises(CommandError, match=advice):
+        migrated(first, KEPT)
+    with pytest.raises(CommandError, match="is stored as int, but declared as str"):
+        migrated(first, {**KEPT, "invoices": dict[str, str]})
+    assert migrated(first, BOTH)(lambda m: m.invoices.copy()) == {"new": 8}
+    assert migrated(first, BOTH, to_cents("invoices"))(lambda m: m.invoices.copy()) == {"new": 800}
+    dropped = migrated(first, KEPT, drops=["invoices"])
+    assert deployed(dropped, BOTH, version=2)(lambda m: m.invoices.copy()) == {}
+
+
+def test_they_can_be_moved_and_nothing_is_said_to_stay(first: Bench) -> None:
+    after = migrated(first, {**KEPT, "cents": dict[str, int]}, to_cents("cents", "invoices"))
+    assert after(lambda m: m.cents.copy()) == {"new": 800}
+    assert after.versions.warnings() == []
+
+
+def test_the_source_of_a_move_needs_no_converter_of_its_own() -> None:
+    kind = account()
+
+    def convert(old: kind) -> kind:
+        return old
+
+    body = {"convert": converts("b", source="a")(staticmethod(convert))}
+    second = machine({"a": dict[str, kind], "b": dict[str, kind]}, body, version=2)
+    assert Bench(second).lineage.newest.unconverted() == []
+
+
+def test_their_timers_neither_pass_a_migration_nor_get_other_parameters() -> None:
+    timed = {**KEPT, "timers": Timers}
+
+    def charge(self, euros: int, days: int) -> None: ...
+
+    def swapped(self, days: int, euros: int) -> None: ...
+
+    body = {"charge": write(charge)}
+    first = rolled_back(timed, lambda m: m.timers.after(60).charge(5, 1), body)
+    with pytest.raises(CommandError, match="timers is stored, but no longer declared"):
+        migrated(first, KEPT, body)
+    with pytest.raises(CommandError, match="wait for 'charge' of version 1"):
+        migrated(first, timed, body)
+    with pytest.raises(CommandError, match="has euros stored as argument 1"):
+        deployed(first, timed, {"charge": write(swapped)})
+    assert deployed(first, timed, body)(lambda m: len(m.timers)) == 1
+
+
+def test_their_enum_cannot_come_back_with_other_numbers() -> None:
+    first = rolled_back({**KEPT, "t": dict[str, OLD]}, lambda m: m.t.update(a=OLD.CANCELLED))
+    for deploy in deployed, migrated:
+        with pytest.raises(CommandError, match="may hold CANCELLED as 2"):
+            deploy(first, {**KEPT, "t": dict[str, NEW]})
+    longer = Enum("Longer", "BOOKED CANCELLED PAID")
+    assert deployed(first, {**KEPT, "t": dict[str, longer]})(lambda m: m.t["a"]).name == "CANCELLED"
+
+
+def test_neither_can_that_of_a_field_of_a_record_until_it_is_dropped() -> None:
+    short, old, new = account(), *(account(("state", kind | None, None)) for kind in (OLD, NEW))
+    second = deployed(deployed(None, {"t": dict[str, short]}), {"t": dict[str, old]})
+    second(lambda m: m.t.update(a=old(1, OLD.CANCELLED)))
+    first = deployed(second, {"t": dict[str, short]})
+    with pytest.raises(CommandError, match="may hold CANCELLED as 2"):
+        deployed(first, {"t": dict[str, new]})
+    dropped = deployed(first, {"t": dict[str, short]}, drops=["t[].state"])
+    assert deployed(dropped, {"t": dict[str, new]})(lambda m: m.t["a"]) == new(1)
