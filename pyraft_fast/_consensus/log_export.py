@@ -33,8 +33,9 @@ class LogExport:
         log = self._log
         end = min(log.commit + 1, index + APPEND_ENTRIES_MAX)
         entries = log.read(index, end, APPEND_BYTES_MAX) if index < end else ()
-        self._next = index if entries else log.commit + 1
-        self._until = self._now() + KEEP_SECONDS
+        if index <= log.commit + 1:  # a tool that asks for a later one only wants the cluster's id
+            self._next = index if entries else log.commit + 1
+            self._until = self._now() + KEEP_SECONDS
         data = b"".join(entry.record for entry in entries)
         pieces = [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
         term = log.term(index - 1) if index - 1 <= log.commit else -1

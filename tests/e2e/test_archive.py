@@ -25,6 +25,7 @@ from redis import RedisError
 from pyraft_fast._consensus.driver import TAIL_ENTRIES
 from pyraft_fast._tools.data.archive import Archive
 from pyraft_fast._tools.data.archive_metrics import LAG, LOSS
+from pyraft_fast._tools.data.survey import FUTURE_INDEX
 from pyraft_fast.client import Client
 from tests import ROOT
 from tests.e2e.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, eventually, free_port
@@ -82,8 +83,8 @@ def found(folder: Path, pattern: str) -> list[dict[str, Any]]:
 
 
 @contextlib.contextmanager
-def following(node: Node, archive: Path) -> Iterator[subprocess.Popen[str]]:
-    words = [*TOOL, "backup", node.addr, str(archive), "--follow"]
+def following(node: Node | str, archive: Path) -> Iterator[subprocess.Popen[str]]:
+    words = [*TOOL, "backup", getattr(node, "addr", node), str(archive), "--follow"]
     with subprocess.Popen(words, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         try:
             eventually(lambda: archive.exists() and Archive(str(archive)).backups)
@@ -239,6 +240,7 @@ def test_a_node_keeps_entries_that_an_archive_is_about_to_fetch(node: Node) -> N
     index = redis.execute_command("RAFT.ENTRIES", 0)[1]
     for number in range(TAIL_ENTRIES + 100):
         redis.set("key", number)
+    redis.execute_command("RAFT.ENTRIES", FUTURE_INDEX)  # as a backup does
     redis.save()
     assert redis.execute_command("RAFT.ENTRIES", index + 1)[3]
     assert not redis.execute_command("RAFT.ENTRIES", index - 1)[3]
@@ -253,6 +255,33 @@ def test_an_archive_leaves_a_node_that_has_lost_its_cluster(
         leader.client().set("key", "value")
         catch_up(archive, leader)
     assert found(archive, "^set key value")
+
+
+def test_backups_are_not_taken_from_a_listed_node_of_another_cluster(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    stray, real, archive = nodes("1").start(), nodes("2").start(), tmp_path / "archive"
+    eventually(lambda: stray.is_ready() and real.is_ready())
+    both = f"{stray.addr},{real.addr}"
+    for words in ([tmp_path / "file"], [archive, "--follow"]):
+        assert "list only the nodes of the one" in tool("backup", both, *words, status=1)
+    with following(real, archive):
+        real.client().set("key", "first")
+    with following(both, archive):
+        real.client().set("key", "second")
+        catch_up(archive, real)
+    assert found(archive, "^set key second")
+
+
+def test_an_archive_passes_over_a_listed_node_that_refuses_its_login(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    locked, real, archive = nodes("1").start(), nodes("2").start(), tmp_path / "archive"
+    eventually(lambda: locked.client().execute_command("ACL", "SETUSER", "default", ">other"))
+    eventually(real.is_ready)
+    with following(f"{locked.addr},{real.addr}", archive):
+        real.client().set("key", "value")
+        catch_up(archive, real)
 
 
 def test_a_restore_after_a_repair_has_the_data_that_the_cluster_chose(

@@ -16,7 +16,7 @@ from typing import Final, TextIO
 from pyraft_fast._config.flags import FlagParser, tool_parser
 from pyraft_fast._ipc.spawn import is_open
 from pyraft_fast._tools.console.members import HOST, PORT_MAX, PORT_STEP, DevMember, free_port
-from pyraft_fast._tools.console.query import DEV_PORTS
+from pyraft_fast._tools.data.query import DEV_PORTS
 from pyraft_fast.errors import ConfigError, StartError
 
 NODES_MAX: Final = 9

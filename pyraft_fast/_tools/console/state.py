@@ -15,8 +15,8 @@ import msgspec
 from pyraft_fast._config.flags import FlagParser, tool_parser
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast._snapshots import read_stores, spooled
-from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
+from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
 from pyraft_fast.client._backups import download
 from pyraft_fast.errors import RaftException
 from pyraft_fast.machines._values import plain

@@ -11,8 +11,8 @@ from typing import Any, Final, TextIO
 from pyraft_fast._commands.admin.info import DOWN_MS
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
-from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
+from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.errors import RaftException, printable
 

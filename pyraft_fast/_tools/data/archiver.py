@@ -31,7 +31,14 @@ from pyraft_fast._tools.data.inspector import Inspector
 from pyraft_fast._tools.data.timeline import missing, system_commands
 from pyraft_fast.client._backups import download
 from pyraft_fast.client._threads import Client
-from pyraft_fast.errors import RaftException, StartError, StorageError, Unavailable
+from pyraft_fast.errors import (
+    NoAuth,
+    RaftException,
+    StartError,
+    StorageError,
+    Unavailable,
+    WrongPass,
+)
 
 POLL_SECONDS: Final = 0.5
 TIDY_SECONDS: Final = 20.0
@@ -48,6 +55,10 @@ SNAPSHOT_LOG_BYTES: Final = 1024 * MIB  # bounds the work of a restore, unless s
 PAUSE_SECONDS: Final = 2.0  # between snapshots; it doubles with each failure
 PAUSE_SECONDS_MAX: Final = 600.0
 INCOMING: Final = "incoming.backup" + TEMPORARY
+
+
+class OtherCluster(StorageError):
+    """The node that has answered belongs to another cluster than the archive."""
 
 
 @contextlib.contextmanager
@@ -70,6 +81,14 @@ def locked(folder: str) -> Iterator[None]:
         yield
 
 
+def _age_seconds(archive: Archive) -> float:
+    """How long ago the newest file was written, or 0 without one."""
+    paths = [file.path for files in (archive.entries, archive.backups) for file in files[-1:]]
+    with contextlib.suppress(OSError, ValueError):
+        return max(0.0, time.time() - max(map(os.path.getmtime, paths)))
+    return 0.0
+
+
 class Archiver:
     """Writes one archive, which must be `locked`. `say` takes lines for the operator."""
 
@@ -79,7 +98,7 @@ class Archiver:
         self._client, self._folder, self._keep_seconds = client, folder, keep_seconds
         self._say = say
         archive = Archive(folder)
-        self._cluster = archive.cluster
+        self.cluster = archive.cluster
         self.last = self._term = self._time_ms = 0  # of the newest entry; a term of 0 is unknown
         self._matched_at = -math.inf  # when the cluster last had that entry
         if archive.entries:
@@ -99,13 +118,23 @@ class Archiver:
         self._unmerged: list[bytes] = []
         self._clock_ms = 0  # of the cluster's log, at the last poll
         self._awaited = ""  # what keeps entries from being added
-        self.current_at = time.monotonic()  # when a restore last would have had every write
+        # When a restore last would have had every write. A restart must not reset the lag.
+        self.current_at = time.monotonic() - _age_seconds(archive)
         self.lost_at = 0.0  # when some moments were last found to be lost, in Unix time
 
-    def run(self) -> None:
-        """Follow the cluster until interrupted. Raises RaftException if waiting cannot help."""
+    def run(self, move_on: Callable[[str], bool]) -> None:
+        """Follow the cluster until interrupted. Raises RaftException if waiting cannot help.
+
+        `move_on` finds another node that may be in this cluster, and returns False without one.
+        """
         while True:
-            self.step()
+            try:
+                self.step()
+            except (OtherCluster, NoAuth, WrongPass) as error:
+                if not move_on(self.cluster):
+                    raise
+                why = "has other data" if type(error) is OtherCluster else "refuses the login"
+                self._wait_for("another node", f"one of them {why}; see `pyraft-fast status`")
             time.sleep(max(0.0, self._poll_at - time.monotonic()))
 
     def step(self) -> None:
@@ -188,13 +217,13 @@ class Archiver:
         data, last, term, time_ms = bytearray(), self.last, self._term, self._time_ms
         while len(data) < FILE_BYTES:
             cluster, commit, term_there, pieces = self._client.command("RAFT.ENTRIES", last + 1)
-            is_other = cluster != (self._cluster or cluster) or 0 < term != term_there > 0
-            if is_other or (commit >= last == self.last and self._was_rewritten()):
-                raise StorageError(
+            is_other, has_forked = cluster != (self.cluster or cluster), 0 < term != term_there > 0
+            if is_other or has_forked or (commit >= last == self.last and self._was_rewritten()):
+                raise (OtherCluster if is_other else StorageError)(
                     f"the cluster's log does not continue the one in {self._folder}, as after a "
                     "restore or a recovery. Keep that archive, and name a new folder"
                 )
-            self._cluster, self._needed_index = cluster, self._needed_index or commit
+            self.cluster, self._needed_index = cluster, self._needed_index or commit
             if not (pieces and last):
                 break
             more = b"".join(map(raw, pieces))
@@ -253,7 +282,7 @@ class Archiver:
             self._unmerged = []
 
     def _write(self, data: bytes, last: int) -> None:
-        name = entries_name(self._cluster, header(data).index, last)
+        name = entries_name(self.cluster, header(data).index, last)
         with replacing(os.path.join(self._folder, name), [data]):
             pass
 
@@ -268,9 +297,9 @@ class Archiver:
 
         silent, incoming = ProgressLine(None), os.path.join(self._folder, INCOMING)
         meta = write_file(incoming, pieces())
-        if f"{meta.cluster:016x}" != self._cluster:
+        if f"{meta.cluster:016x}" != self.cluster:
             raise StorageError("it belongs to another cluster")
-        path = os.path.join(self._folder, backup_name(self._cluster, meta.index, time.time()))
+        path = os.path.join(self._folder, backup_name(self.cluster, meta.index, time.time()))
         with failing("write", path):
             if meta.index < self._first_index:  # the node had not applied all that was committed
                 os.unlink(incoming)

@@ -31,9 +31,11 @@ from pyraft_fast._tools.data.connection_flags import (
     add_client_flags,
     client_options,
     explained,
+    with_login,
 )
 from pyraft_fast._tools.data.download import shown, write_file
 from pyraft_fast._tools.data.outages import Outages
+from pyraft_fast._tools.data.survey import Survey
 from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import ConfigError
@@ -89,10 +91,13 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     connect = partial(Client, args.address, **options)
     client = connect()
     with explained(RULES), progress, Outages(args.address, options, progress.warn), client:
+        survey = Survey(with_login(args.address, args))
+        survey.steer(client)
         if groups := client.groups():
             beside = None if args.file == PIPE else os.path.dirname(args.file) or "."
             pieces = fetch_groups(connect, groups, progress, beside)
         else:
+            survey.check_one_cluster()
             pieces = fetch(client, progress)
         if args.file == PIPE:
             for piece in pieces:
@@ -120,7 +125,10 @@ def _follow(args: argparse.Namespace) -> int:
     client = Client(
         args.address, timeout=WAIT_SECONDS, reads="linearizable", **client_options(args)
     )
+    named = with_login(args.address, args)
     with explained(RULES), client:
+        survey = Survey(named)
+        survey.steer(client)
         if client.groups():
             raise ConfigError(
                 "the groups of this cluster share no single moment, so it has no archive; leave "
@@ -128,11 +136,13 @@ def _follow(args: argparse.Namespace) -> int:
             )
         with locked(args.file):
             archiver = Archiver(client, args.file, int(keep[1]) * UNIT_SECONDS[keep[2]], say)
+            if not archiver.cluster:
+                survey.check_one_cluster()
             if http is not None:
                 serve_metrics(archiver, http)
             signal.signal(signal.SIGTERM, signal.default_int_handler)
             with contextlib.suppress(KeyboardInterrupt):
-                archiver.run()
+                archiver.run(lambda cluster: Survey(named).steer(client, cluster))
             say(f"{args.file}: stopped after entry {archiver.last}")
     return 0
 

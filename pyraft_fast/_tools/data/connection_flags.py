@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._config.passwords import read_password_file, read_password_variable
-from pyraft_fast.client._addresses import read_members
+from pyraft_fast.client._addresses import ParsedAddresses, read_members
 from pyraft_fast.errors import ConfigError, NoAuth, NoPerm
 
 PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # shared with redis-cli
@@ -38,6 +38,14 @@ def read_cluster(members: str) -> str:
 def client_options(args: argparse.Namespace) -> dict[str, Any]:
     """Return the credentials for a `Client`. Raises ConfigError."""
     return {"user": args.user, "password": read_password(args.password_file, PASSWORD_VARIABLE)}
+
+
+def with_login(members: str, args: argparse.Namespace) -> ParsedAddresses:
+    """Combine addresses with the flags for logging in. Raises ConfigError."""
+    named, options = read_members(members, None), client_options(args)
+    return named._replace(
+        user=named.user or options["user"], password=named.password or options["password"]
+    )
 
 
 @contextlib.contextmanager

@@ -386,6 +386,12 @@ def test_an_archiver_is_not_current_while_the_log_is_shorter_than_its_own(
     assert "its log ends at entry 5" in said[-1]
 
 
+def test_a_restart_does_not_reset_the_lag(cluster: Any, tmp_path: Path) -> None:
+    os.utime(add_backup(tmp_path, 10), (0, time.time() - 500))
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    assert 499 < time.monotonic() - follower.current_at < 600
+
+
 def test_an_archiver_takes_a_snapshot_after_a_repair(cluster: Any, tmp_path: Path) -> None:
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
     for command_ in ((0, ["set", "k", "v"]), (0, ["set", REPAIR, "v"]), (SYSTEM_OFFSET, [REPAIR])):

@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
-from pyraft_fast._tools.data.connection_flags import client_options, explained
-from pyraft_fast.client._addresses import ParsedAddresses, read_members
+from pyraft_fast._tools.data.connection_flags import explained, with_login
+from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.errors import NoAnswer, NoAuth, RaftException, ReplyError
+from pyraft_fast.errors import NoAnswer, NoAuth, RaftException, ReplyError, WrongPass
 
 DEV_PORTS: Final = "5010,5020,5030"  # any one of these nodes may have been killed
 ANSWER_SECONDS: Final = 4.0  # longer than a node waits for its cluster
@@ -22,11 +22,7 @@ def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddress
     """Combine addresses, which may be bare ports, with the flags for logging in."""
     address = DEV_PORTS if address is None else address
     is_bare = re.fullmatch(r"\d+(,\d+)*", address)
-    named = read_members(re.sub(r"(\d+)", r":\1", address) if is_bare else address, None)
-    options = client_options(args)
-    return named._replace(
-        user=named.user or options["user"], password=named.password or options["password"]
-    )
+    return with_login(re.sub(r"(\d+)", r":\1", address) if is_bare else address, args)
 
 
 def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
@@ -45,7 +41,7 @@ def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
     if not str(reply).startswith("NOAUTH"):
         raise RaftException(f"{member} answers: {str(reply).removeprefix('ERR ')}")
     if login:
-        raise RaftException(f"{member} rejected the user name or password")
+        raise WrongPass(f"{member} rejected the user name or password")
     with explained():
         raise NoAuth(str(reply))
 
