@@ -85,6 +85,7 @@ class Housekeeping:
         parts.saving.check_at_bytes = 0  # the settings may have changed
         parts.versions.tick()
         parts.supervisor.second_passed()
+        self._takeover.second_passed()
         with parts.read_queue.lock:  # it packs values
             self._host.store.databases.second_passed()
 

@@ -142,7 +142,7 @@ class Shard:
             self.clocks, self.supervisor, self.resume_log, system,
         )  # fmt: skip
         self._takeover = Takeover(
-            host, loop, self.proposer, link, self.roles, self.availability, self.events,
+            host, self.proposer, link, self.roles, self.availability, self.events,
             self.stage.extend_pause,
         )  # fmt: skip
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)

@@ -6,12 +6,12 @@ keeps sending notes, so the write is not started elsewhere and its caller does n
 
 The next leader runs the call that was in progress in a child process (`suspects`). In case it has
 not heard of that call, nodes are more patient after a takeover, and a batch whose callers have
-timed out is never run again.
+timed out is never run again. A huge write may keep the GIL for seconds on each leader in turn, so
+the patience grows with each takeover that follows another, until the write gets through.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import Final
 
@@ -28,7 +28,8 @@ from pyraft_fast._server.writes.propose import Proposer
 PROBE_SWEEPS: Final = 6
 TAKEOVER_SWEEPS: Final = 18
 RESEND_SWEEPS: Final = 24  # without progress at a leader that replies; doubled each time
-WARY_SECONDS: Final = 5.0  # after a takeover, in which the next one takes three times as long
+WARY_SECONDS: Final = 5  # without trouble, before the patience is back to normal
+PATIENCE_MAX: Final = 81  # times `TAKEOVER_SWEEPS`; each takeover triples it
 PROBE, ALIVE, BUSY, TAKEOVER = NOTES = [packb(["stage", 0, number]) for number in range(4)]
 
 
@@ -36,23 +37,37 @@ class Takeover:
     """Watches the leader, and answers the nodes that watch this one."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, proposer: Proposer, link: Link,
-        roles: Roles, availability: Availability, events: Events, on_busy: Callable[[], None],
+        self, host: Host, proposer: Proposer, link: Link, roles: Roles,
+        availability: Availability, events: Events, on_busy: Callable[[], None],
     ) -> None:  # fmt: skip
-        self._host, self._loop = host, loop
+        self._host = host
         self._proposer, self._link, self._roles = proposer, link, roles
         self._availability, self._events = availability, events
         self._on_busy = on_busy  # another node is computing
         self._watched = (0, 0)  # the term, and the oldest pending batch
         self._silent = self._stuck = 0  # sweeps
         self._resend_at = RESEND_SWEEPS
-        self._wary_until = 0.0
-        self._asked_term = 0
+        self._patience, self._calm_seconds = 1, 0
+        self._asked_term = self._wary_term = 0
 
     @property
     def is_wary(self) -> bool:
         """Whether there has just been a takeover."""
-        return self._loop.time() < self._wary_until
+        return self._patience > 1
+
+    def second_passed(self) -> None:
+        """Count the seconds in which no node was busy or silent, without this one's pauses."""
+        is_silent = self._proposer.oldest_staged and self._silent > PROBE_SWEEPS
+        self._calm_seconds = 0 if is_silent else self._calm_seconds + 1
+        if self._calm_seconds > WARY_SECONDS:
+            self._patience = 1
+
+    def _grow_wary(self) -> None:
+        """Several nodes may ask for the same takeover."""
+        term = self._roles.current.term
+        if term != self._wary_term or not self.is_wary:
+            self._patience = min(3 * self._patience, PATIENCE_MAX)
+        self._wary_term, self._calm_seconds = term, 0
 
     def sweep(self) -> None:
         """Check on this node's batches. Call it regularly while any are pending."""
@@ -68,8 +83,9 @@ class Takeover:
         self._silent += 1
         if self._silent % PROBE_SWEEPS == 0:
             self._link.send_note(role.leader_nid, PROBE)
-        if self._silent >= TAKEOVER_SWEEPS * (3 if self.is_wary else 1):
-            self._silent, self._wary_until = 0, self._loop.time() + WARY_SECONDS
+        if self._silent >= TAKEOVER_SWEEPS * self._patience:
+            self._silent = 0
+            self._grow_wary()
             self._link.send_note("", TAKEOVER)
             self._take_over(role)
 
@@ -86,9 +102,9 @@ class Takeover:
         if note == PROBE and self._availability.may_compute():  # not while it loads a snapshot
             self._link.send_note(nid, ALIVE)
         elif note == TAKEOVER:
-            self._wary_until = self._loop.time() + WARY_SECONDS
+            self._grow_wary()
         elif note == BUSY:
-            self._silent = self._stuck = 0
+            self._silent = self._stuck = self._calm_seconds = 0
             self._proposer.restart_timeouts()
             self._on_busy()
         elif note == ALIVE and nid == self._roles.current.leader_nid:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections import Counter
+from functools import partial
 from typing import Any
 
 import pytest
@@ -12,6 +14,7 @@ from pyraft_fast import Index, Machine, Timers, read, write
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._state import views
 from tests.sim.cluster import Cluster
+from tests.sim.scenarios.proposals import Intercepted
 from tests.support.samples import sample
 
 
@@ -52,6 +55,34 @@ def test_timers_run_within_50_ms_on_a_quiet_cluster() -> None:
         assert client.send("alarms.timers", "a", 0).error.startswith("NOPERM")
         cluster.run(3.3)
         assert all(0 <= seconds < 0.05 for seconds in lateness(cluster))
+
+
+def test_a_timer_whose_result_stalls_each_leader_for_seconds_gets_through() -> None:
+    """The packing of a million changes keeps the GIL, so that the leader seems to hang."""
+    with Cluster(machines=[Alarms]) as cluster:
+        stalled = []
+
+        def stall(node: Any, payload: bytes, send: Any) -> None:
+            if b"alarms.late" in payload:
+                stalled.append(node)
+                cluster.pause(node, which="serving")
+                cluster.spawn(go_on(node, send))
+            else:
+                send()
+
+        async def go_on(node: Any, send: Any) -> None:
+            await asyncio.sleep(6)
+            cluster.resume(node)
+            if node.role == "leader":
+                send()
+
+        for node in cluster.running():
+            Intercepted(node, partial(stall, node))
+        cluster.client().call("alarms.plan", 1, 0.1)
+        cluster.run(40)
+        assert len(stalled) == 3
+        assert len(lateness(cluster)) == 1
+        assert not any(node.service.shard._takeover.is_wary for node in cluster.running())
 
 
 @pytest.mark.parametrize("seed", sample(1, range(3)))
