@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import random
 import re
+import sys
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime, timedelta, timezone
 from functools import lru_cache, partial
@@ -161,6 +162,10 @@ class Converter:
         self.field = field
         self.source = source
         self.function: Callable[..., Any] = getattr(function, "__func__", function)
+        name = getattr(self.function, "__name__", "")
+        hidden = sys._getframe(1).f_locals.get(name)  # in the body of the class
+        if isinstance(hidden, Converter) and hidden.field != field:
+            raise ConfigError(f"{name} is taken by the converter of {hidden.field}; rename one")
 
 
 def converts(field: str, source: str | None = None) -> Callable[[Callable[..., Any]], Converter]:

@@ -236,7 +236,9 @@ class Scalar(Codec):
         ):
             data = leaves.own_member(value, self._classes)
         if purpose.is_strict and not is_own:
-            self.lift(decode(encode(data)), purpose)
+            is_text = type(self.lift(decode(encode(data)), purpose)) is str
+            if is_text and not isinstance(value, str):
+                records.warn_as_text(kind.__name__)
         return plain(data) if purpose.is_local else data
 
     def fits(self, value: Any) -> bool:
@@ -554,7 +556,21 @@ class RecordCodec(Codec):
         is_named = isinstance(value, dict) or models.is_record(type(value))
         if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
             value = self._lower_by_name(value, purpose)
+        elif self.is_array and isinstance(value, tuple) and type(value) is not self.cls:
+            value = self._lower_by_position(value, purpose)
         return Codec.lower_other(self, value, purpose)
+
+    def _lower_by_position(self, value: Any, purpose: Purpose) -> tuple[Any, ...]:
+        """The items of a tuple, or of another NamedTuple unless its fields are in another order."""
+        for given, own in zip(getattr(value, "_fields", ()), self._names, strict=False):
+            if given != own and (given in self._names or own in value._fields):
+                raise TypeError(
+                    f"this {type(value).__name__} has {given!r}, where the declared "
+                    f"{self.cls.__name__} has {own!r}: make one of the declared class from it"
+                )
+        pairs = zip(() if self.tag else self._slots, value, strict=False)
+        items = [slot.codec.lower(item, purpose) for slot, item in pairs]
+        return (*items, *value[len(items) :])
 
     def _lower_by_name(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
         """The fields of a dict or of another class, such as an earlier version of this one."""

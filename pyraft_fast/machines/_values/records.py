@@ -241,6 +241,12 @@ def warn_undeclared(cls: Any, names: set[Any]) -> None:
 
 
 @cache
+def warn_as_text(kind: str) -> None:
+    """This is not refused, because programs may rely on a `str` field to spell out a UUID."""
+    logger.warning("a %s is stored where str is declared, and comes back as text", kind)
+
+
+@cache
 def warn_lacking(name: str) -> None:
     """This is not refused, because a client may be upgraded before the field is ever stored."""
     logger.warning(

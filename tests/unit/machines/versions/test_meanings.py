@@ -14,6 +14,7 @@ from pydantic import create_model
 from pyraft_fast import Index, Machine, Timer, Timers, converts, read, write
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines._values.records import warn_as_text
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
@@ -130,6 +131,40 @@ def test_a_record_of_another_class_must_not_lose_a_renamed_field() -> None:
     with pytest.raises(CommandError, match=r"has 'phone', where the declared Account has 'mobile'"):
         holding(mobile, phone(1, "555"))
     assert holding(mobile, account()(1))(lambda m: m.t["a"]) == mobile(1)
+
+
+def test_a_named_tuple_cannot_pass_for_one_with_its_fields_in_another_order() -> None:
+    with pytest.raises(CommandError, match="has 'copy', where the declared SWAPPED has 'member'"):
+        converting(holding(LOAN, LOAN(1, 2)), LOAN, SWAPPED, lambda value: value)
+    with pytest.raises(TypeError, match="make one of the declared class"):
+        ValueType(SWAPPED, "an argument").plain(LOAN(1, 2))
+    before = holding(LOAN, LOAN(1, 2))
+    after = converting(before, LOAN, SWAPPED, lambda value: SWAPPED(**value._asdict()))
+    assert after(lambda m: m.t["a"]) == SWAPPED(member=2, copy=1)
+
+
+def test_an_earlier_enum_in_a_tuple_of_another_class_counts_by_its_name() -> None:
+    old, new = (NamedTuple("Row", [("state", kind)]) for kind in (OLD, NEW))
+    assert holding(new, old(OLD.CANCELLED))(lambda m: m.t["a"]) == new(NEW.CANCELLED)
+
+
+def test_a_converter_cannot_hide_another_of_the_same_name() -> None:
+    with pytest.raises(ConfigError, match="to_cents is taken by the converter of a"):
+
+        class Twice(Machine, version=2):
+            @converts("a")
+            @staticmethod
+            def to_cents(old: int) -> int: ...
+
+            @converts("b")
+            @staticmethod
+            def to_cents(old: int) -> int: ...  # noqa: F811
+
+
+def test_a_value_that_becomes_text_is_logged(caplog) -> None:
+    warn_as_text.cache_clear()
+    assert holding(int | str, Decimal(5))(lambda m: m.t["a"]) == "5"
+    assert "a Decimal is stored where str is declared" in caplog.text
 
 
 def test_a_converter_must_take_or_drop_the_data_of_a_removed_field() -> None:
