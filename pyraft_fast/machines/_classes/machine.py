@@ -37,6 +37,7 @@ from typing import (
 )
 
 from pyraft_fast._limits import NAME_LENGTH_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._state.assignments import assign_table
 from pyraft_fast.machines._state.attributes import assign_attribute
@@ -46,6 +47,8 @@ from pyraft_fast.machines._values.table import Table
 
 if TYPE_CHECKING:
     from pyraft_fast.machines._values.answer import Answer
+
+logger = get_logger(__name__)
 
 M = TypeVar("M", bound="Machine")
 P = ParamSpec("P")
@@ -165,7 +168,7 @@ class Converter:
         name = getattr(self.function, "__name__", "")
         hidden = sys._getframe(1).f_locals.get(name)  # in the body of the class
         if isinstance(hidden, Converter) and hidden.field != field:
-            raise ConfigError(f"{name} is taken by the converter of {hidden.field}; rename one")
+            logger.warning("%s is not converted: two converters are called %s", hidden.field, name)
 
 
 def converts(field: str, source: str | None = None) -> Callable[[Callable[..., Any]], Converter]:

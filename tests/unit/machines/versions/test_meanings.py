@@ -148,17 +148,17 @@ def test_an_earlier_enum_in_a_tuple_of_another_class_counts_by_its_name() -> Non
     assert holding(new, old(OLD.CANCELLED))(lambda m: m.t["a"]) == new(NEW.CANCELLED)
 
 
-def test_a_converter_cannot_hide_another_of_the_same_name() -> None:
-    with pytest.raises(ConfigError, match="to_cents is taken by the converter of a"):
+def test_a_converter_that_hides_another_of_the_same_name_is_logged(caplog) -> None:
+    class Twice(Machine, version=2):
+        @converts("a")
+        @staticmethod
+        def to_cents(old: int) -> int: ...
 
-        class Twice(Machine, version=2):
-            @converts("a")
-            @staticmethod
-            def to_cents(old: int) -> int: ...
+        @converts("b")
+        @staticmethod
+        def to_cents(old: int) -> int: ...  # noqa: F811
 
-            @converts("b")
-            @staticmethod
-            def to_cents(old: int) -> int: ...  # noqa: F811
+    assert "a is not converted: two converters are called to_cents" in caplog.text
 
 
 def test_a_value_that_becomes_text_is_logged(caplog) -> None:
