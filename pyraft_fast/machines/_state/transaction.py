@@ -437,8 +437,11 @@ class StoreView:
         """Like `ValueType.keep`, with constraints. Raises a CommandError that names the item."""
         try:
             stored = form.keep(value, before, self.transaction.is_write)
-            is_on_stage = self.overlay is not None
-            return self._with_unknown(form, name, stored, value) if is_on_stage else stored
+            if self.overlay is None:  # not on the stage
+                return stored
+            if form.has_fallbacks and before is not None and form.is_misread(before):
+                stored = form.with_misread(stored, before)
+            return self._with_unknown(form, name, stored, value)
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
                 f"{self.transaction.command} cannot store {self.title}[{name!r}] as {form.title}: "

@@ -71,7 +71,7 @@ class Purpose:
         self.is_answer = "answer" in rules
         self.is_shown = "shown" in rules  # to a Redis client, as pydantic writes a model
         self.is_local = "local" in rules  # to a caller in this process, who can share leaves
-        self.lacks_default = self.lacks_generated = self.has_unknown = False
+        self.lacks_default = self.lacks_generated = self.has_unknown = self.has_fallback = False
 
 
 ENCODE: Final = Purpose("stored", "zones")  # and fetch
@@ -268,7 +268,10 @@ class Scalar(Codec):
                 if DECIMAL.fullmatch(data) and not (is_int and data.lstrip("-").isdigit()):
                     return Decimal(data)
         if purpose.is_stored:
-            return (self._decode_strictly if purpose.is_strict else self._decode)(encode(data))
+            value = (self._decode_strictly if purpose.is_strict else self._decode)(encode(data))
+            if self._members and isinstance(value, Enum) and value.value != data:
+                purpose.has_fallback = True  # from its `_missing_`
+            return value
         return msgspec.convert(data, self.hint, strict=False)
 
 

@@ -22,6 +22,7 @@ class Traits:
         infos = [info for scalar in scalars for info in scalar.infos]
         self.kinds = {type(info) for info in infos}
         self.enums = {info.cls for info in infos if isinstance(info, kinds.EnumType)}
+        self.has_fallbacks = any(cls._missing_.__module__ != "enum" for cls in self.enums)
         self.classes = tuple(record.cls for record in records)
         self.has_parts = not isinstance(codec, Scalar)
         self.is_mutable = any(part.is_mutable for part in parts)

@@ -9,7 +9,8 @@ fetches. An object that it stores gets those of the first of these that exists:
    the write never fetched that one, and has plainly copied another;
 3. an object of its class with equal known fields, which the value no longer has, as after a copy.
    If there are several, it must be part of the original of the record around it, or be of the same
-   item, or share its very strings while the next one with other unknown fields does not.
+   item, or share its very strings while the next one with other unknown fields does not. An item
+   that stays in its dict is not taken for the original of one with only flags and small numbers.
 
 Its position in a list counts for nothing. If Ann leaves, Bob must not inherit her `is_admin`.
 """
@@ -19,7 +20,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any, NamedTuple
+from enum import Enum
+from functools import cache
+from typing import Any, Final, NamedTuple
 
 from msgspec import ValidationError
 
@@ -40,6 +43,8 @@ from pyraft_fast.machines._values.rare_codecs import Tagged
 from pyraft_fast.machines._values.value_type import ValueType
 
 logger = get_logger(__name__)
+
+SMALL_MAX: Final = 100
 
 
 class Record(NamedTuple):
@@ -69,7 +74,12 @@ class Record(NamedTuple):
     @property
     def texts(self) -> Iterator[str]:
         """The strings in its known fields."""
-        return _texts(self.codec.lower(self.value, ENCODE))
+        return (it for it in _leaves(self.codec.lower(self.value, ENCODE)) if type(it) is str)
+
+    @property
+    def is_commonplace(self) -> bool:
+        """Whether its known fields could well be equal by chance."""
+        return all(map(_is_commonplace, _leaves(self.codec.lower(self.value, ENCODE))))
 
     def is_dropped(self, name: str, paths: set[str]) -> bool:
         """Whether one of these paths names its field. In a recursive class, any depth counts."""
@@ -93,12 +103,17 @@ class Record(NamedTuple):
         )
 
 
-def _texts(data: Any) -> Iterator[str]:
+def _leaves(data: Any) -> Iterator[Any]:
     if isinstance(data, dict | list | tuple):
         for part in data.values() if isinstance(data, dict) else data:
-            yield from _texts(part)
-    elif type(data) is str:
+            yield from _leaves(part)
+    else:
         yield data
+
+
+def _is_commonplace(leaf: Any) -> bool:
+    is_small = isinstance(leaf, int) and abs(leaf) <= SMALL_MAX
+    return is_small or not leaf or isinstance(leaf, Enum)
 
 
 class UnknownFields:
@@ -118,6 +133,7 @@ class UnknownFields:
         self._by_object: dict[int, Record] = {}
         self._by_contents: dict[Any, list[Record]] = defaultdict(list)
         self._removed: dict[Any, tuple[Any, Record]] = {}  # the last such item of each class
+        self._places: dict[int, Any] = {}  # of the items with unknown fields that stay, by object
         self._as_fetched: list[tuple[Record, Any]] = []  # with contents that may have changed since
 
     def note(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
@@ -125,6 +141,8 @@ class UnknownFields:
         records = [*records_in(form.codec, data, value)]
         if place is not None:
             self.by_place[place] = records
+            if records and not records[0].path and records[0].unknown:
+                self._places[id(value)] = place
         for record in records:
             self._by_object[id(record.value)] = record
             self._by_contents[contents := record.contents].append(record)
@@ -133,7 +151,7 @@ class UnknownFields:
     def note_removal(self, place: Any) -> None:
         """`done[id] = replace(todo.pop(id), ...)` looks like a new item, so it is only logged."""
         for record in self.by_place.get(place, [])[:1]:
-            if not record.path and record.unknown:
+            if self._places.pop(id(record.value), None):
                 self._removed[record.codec.cls] = place, record
 
     def _alike(self, record: Record) -> list[Record]:
@@ -195,7 +213,13 @@ class UnknownFields:
             return near[0]
         copied = next((one for one in free if one.may_be_copied_to(record)), None)
         rival = copied and next((one for one in free if one.data != copied.data), None)
-        return None if rival and rival.may_be_copied_to(record) else copied
+        if copied is None or (rival and rival.may_be_copied_to(record)):
+            return None
+        place = self._places.get(id(copied.value))
+        if place and record.is_commonplace:
+            _warn_unsure(record.codec.cls.__name__, place[0])
+            return None
+        return copied
 
     def _count_losses(self, place: Any, record: Record) -> None:
         for name in record.unknown:
@@ -212,6 +236,14 @@ class UnknownFields:
         """Like `restore`, for a value that was just encoded as `stored`."""
         data = self.restore(place, form, decode(stored), value)
         return stored if data == decode(stored) else encode(data)
+
+
+@cache
+def _warn_unsure(kind: str, title: str) -> None:
+    logger.warning(
+        "a write has stored a %s that equals an item of %s; if it is a copy, it lacks the fields "
+        "that this release does not know", kind, title,
+    )  # fmt: skip
 
 
 def records_in(

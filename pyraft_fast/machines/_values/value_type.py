@@ -79,7 +79,7 @@ class ValueType:
         self.is_simple: bool = self.declared.kind in SIMPLE
         self.is_fixed: bool = self.is_frozen and not traits.may_be_forced  # no write can change it
         self.escapes_null = mistakes_none(self.codec)
-        self.has_enums = bool(traits.enums)
+        self.has_enums, self.has_fallbacks = bool(traits.enums), traits.has_fallbacks
 
     @property
     def is_frozen(self) -> bool:
@@ -284,6 +284,18 @@ class ValueType:
         completed = encode(self.root.lower(value, ENCODE))
         return completed if self.can_fetch(completed) else stored
 
+    def is_misread(self, stored: Any) -> bool:
+        """Whether an enum's `_missing_` stands in for a member of another release."""
+        purpose = noting()
+        if self.has_fallbacks:
+            self.fetch(stored, purpose)
+        return purpose.has_fallback
+
+    def with_misread(self, stored: bytes, before: bytes) -> bytes:
+        """A value that was changed in place, with its other parts as they were stored before."""
+        read = encode(self.root.lower(self.fetch(before), ENCODE))
+        return encode(_changes_to(decode(before), decode(read), decode(stored)))
+
     def can_fetch(self, stored: Any) -> bool:
         """False if a default does not fit its own field, as in `phone: str = None`."""
         try:
@@ -291,6 +303,16 @@ class ValueType:
         except msgspec.ValidationError:
             return False
         return True
+
+
+def _changes_to(old: Any, read: Any, new: Any) -> Any:
+    """Apply the differences between `read` and `new` to `old`. A list counts as a whole."""
+    if new == read:
+        return old
+    if not (type(old) is type(read) is type(new) is dict):
+        return new
+    both = old.keys() & read.keys() & new.keys()
+    return new | {key: _changes_to(old[key], read[key], new[key]) for key in both}
 
 
 def _check_depth(stored: bytes) -> None:

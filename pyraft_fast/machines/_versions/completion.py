@@ -26,7 +26,7 @@ PAGE_BYTES: Final = 128 * KIB
 
 def _completed(form: ValueType, stored: bytes) -> Any:
     completed = form.completed(stored)
-    if completed == stored and not form.traits.dropped:
+    if (completed == stored and not form.traits.dropped) or form.is_misread(stored):
         return stored
     value, unknown = form.fetch(stored), UnknownFields()
     unknown.note(None, form, decode(stored), value)

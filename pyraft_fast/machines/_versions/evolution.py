@@ -139,7 +139,12 @@ class Evolution:
 
     def bring_back(self, path: str, new: Type) -> None:
         """Check a new field against the data that a removed one has left under its name."""
-        if path in self._earlier and not self._fits(self._earlier[path], new):
+        if path not in self._earlier:
+            return
+        trial = Evolution(self._earlier, self._stated, self._dropped)
+        trial.compare_field(path, self._earlier[path], new)
+        self.removed |= trial.removed
+        if trial.losses:
             name = _name(path)
             number = next(at for at in count(2) if f"{path}{at}" not in self._earlier)
             line = _line(self._stated.get(name, name), new, f'name="{name}{number}"')

@@ -373,8 +373,9 @@ class Lineage:
         """The fields whose data stay while a class is in charge that does not declare them."""
         entry, removed = self._entry, dict(self._entry.removed)
         migrated = release.migrated if release.version != entry.version else ()
-        for name in entry.schema:
-            if self.holds(name, entry.schema):
+        schema = entry.schema_with_removed
+        for name in sorted(entry.schema.keys() | (schema.keys() & release.schema.keys())):
+            if self.holds(name, schema):
                 removed |= release.evolution(name, entry).removed
         gone = {*release.schema}.union(*(record_fields(*pair) for pair in release.schema.items()))
         return {

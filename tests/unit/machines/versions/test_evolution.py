@@ -459,6 +459,16 @@ def test_only_a_copy_gets_the_unknown_fields_of_another_item() -> None:
     assert owners(new, second) == {"a": "ann", "copy": "ann", "fresh": ""}
 
 
+def test_a_record_of_small_numbers_is_no_copy_of_an_item_that_stays(caplog) -> None:
+    old, new, first = two_releases([("round", int)])
+    first(lambda m: m.t.update(a=new(1, "ann"), b=new(2, "bob"), c=new(1234, "cy")))
+    second = Bench(machine({"t": dict[str, old]}), before=first)
+    second(lambda m: m.t.update(fresh=old(m.t["a"].round), moved=deepcopy(m.t.pop("b"))))
+    second(lambda m: m.t.update(copy=deepcopy(m.t["c"])))
+    assert owners(new, second) == {"a": "ann", "fresh": "", "moved": "bob", "c": "cy", "copy": "cy"}
+    assert "if it is a copy, it lacks the fields" in caplog.text
+
+
 @pytest.mark.parametrize("kind", [Note, Ticket])
 def test_a_newer_callers_field_is_stored_by_older_code(kind: Any) -> None:
     def put(self: Any, value: Any) -> None:

@@ -115,3 +115,35 @@ def test_neither_can_that_of_a_field_of_a_record_until_it_is_dropped() -> None:
         deployed(first, {"t": dict[str, new]})
     dropped = deployed(first, {"t": dict[str, short]}, drops=["t[].state"])
     assert deployed(dropped, {"t": dict[str, new]})(lambda m: m.t["a"]) == new(1)
+
+
+def test_a_dict_that_comes_back_with_fewer_fields_keeps_the_types_of_the_others() -> None:
+    short, long = account(), account(("note", str, ""))
+    second = deployed(deployed(None, {"t": dict[str, short]}), {"t": dict[str, long]})
+    second(lambda m: m.t.update(a=long(1, "7")))
+    first = deployed(deployed(second, {}), {"t": dict[str, short]})
+    with pytest.raises(CommandError, match="still holds the str of a removed field"):
+        deployed(first, {"t": dict[str, account(("note", int, 0))]})
+
+
+def test_an_enums_fallback_replaces_a_newer_member_only_where_it_is_changed() -> None:
+    class Older(Enum):
+        BOOKED = 1
+
+        @classmethod
+        def _missing_(cls, value):
+            return cls.BOOKED
+
+    old, new = account(("state", Older), ("fax", str, "")), account(("state", OLD))
+    first = deployed(None, {"t": dict[str, old], "states": list[Older]})
+    newer = {"t": dict[str, new], "states": list[OLD]}
+    second = deployed(first, newer)
+    second(lambda m: m.t.update(seen=new(1, OLD.CANCELLED), paid=new(1, OLD.CANCELLED)))
+    second(lambda m: m.states.append(OLD.CANCELLED))
+    first = deployed(second, {"t": dict[str, old], "states": list[Older]})  # which fills in `fax`
+    assert first(lambda m: (m.t["seen"].state, m.states)) == (Older.BOOKED, [Older.BOOKED])
+    first(lambda m: setattr(m.t["paid"], "cents", 2))
+    assert deployed(first, newer)(lambda m: (m.t.copy(), m.states)) == (
+        {"seen": new(1, OLD.CANCELLED), "paid": new(2, OLD.CANCELLED)},
+        [OLD.CANCELLED],
+    )
