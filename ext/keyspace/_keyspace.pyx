@@ -240,6 +240,11 @@ cdef class KeyTracker:
         if self.refusing() and not self.is_sealed():
             refuse(what)
 
+    cpdef check_update(self, object key):
+        """Raise RuntimeError unless a built-in handler may change the value at `key` in place."""
+        if self.refusing() and not self.keeping():  # all nodes run a read inside a write
+            self.refuse(key)
+
     cdef object copy_of(self, object key, object value):
         if key not in self.copies:
             copy = self.copier(value)
@@ -726,8 +731,8 @@ cdef class Keyspace(GrowingDict):
 
     cdef object lent(self, object key, object value, bint is_digested):
         cdef bint was_digesting = self.tracker.is_digesting
-        if self.tracker.is_sealed():
-            refuse_machine(key)
+        if not is_fixed(<PyObject*> value):
+            self.tracker.check_update(key)
         if self.tracker.noting():
             self.tracker.is_digesting = was_digesting and is_digested
             self.tracker.fetch(key, value)

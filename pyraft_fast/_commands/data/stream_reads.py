@@ -261,6 +261,7 @@ def do_xreadgroup(context: Context, words: Words) -> ByKey | NilArray | Wait:
     asked, store = _asked(context.store, words, True), context.store
     found = ByKey()
     for key, value, group, from_id in _groups(store, asked):
+        store.tracker.check_update(key)
         if from_id != _NEW:
             found.append([key, _history(store, value, group, from_id, asked)])
             continue

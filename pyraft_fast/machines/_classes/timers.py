@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from itertools import product
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import msgspec
@@ -249,7 +250,7 @@ class TimerTable(StoredDict):
             method = self._writes[timer.command]
             for form, at in _with_records(method, timer.arguments):
                 self.transaction.note_unknown(None, form, timer.arguments[at], arguments[at])
-            method.positional(machine, *arguments)
+            check_finished(method.positional(machine, *arguments))
         except Unavailable as refusal:  # the leader would take it for an outage, and try at once
             raise CommandError(str(refusal)) from refusal
         finally:
@@ -353,6 +354,13 @@ class LaterCalls:
     def __del__(self) -> None:
         if not self.__is_used:
             logger.warning("no timer was set: call its write, as in timers.after(5).release(id)")
+
+
+def check_finished(result: object) -> None:
+    """Raise TypeError for the result of an `async def` that a decorator has hidden."""
+    if isinstance(result, CoroutineType):
+        result.close()
+        raise TypeError(f"{result.__name__} must finish before it returns: make it a plain method")
 
 
 def commands_in(table: StoredDict, skipped: Container[str] = ()) -> Counter[str]:

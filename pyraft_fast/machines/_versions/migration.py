@@ -15,7 +15,7 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError, TryAgain, text_of
 from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
-from pyraft_fast.machines._classes.timers import Timer, TimerTable, commands_in
+from pyraft_fast.machines._classes.timers import Timer, TimerTable, check_finished, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted, keeping_names
@@ -310,7 +310,8 @@ class Migration:
             if self.release.runs_migrate(self.source):
                 is_replayed = self._transaction.store.level < LEVEL_MIN
                 decimals = getcontext() if is_replayed else self._transaction.decimals
-                _within(decimals, machine.migrate)(self.source)
+                result = _within(decimals, machine.migrate)(self.source)
+                check_finished(None if is_replayed else result)
             if isinstance(self._transaction.waited, TryAgain):  # `migrate` has caught it
                 raise self._transaction.waited
         except (MemoryError, Interrupted, TooManyItems):

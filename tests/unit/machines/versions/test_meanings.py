@@ -161,6 +161,23 @@ def test_a_converter_that_hides_another_of_the_same_name_is_logged(caplog) -> No
     assert "a is not converted: two converters are called to_cents" in caplog.text
 
 
+def test_an_async_method_under_a_decorator_does_not_count_as_done() -> None:
+    async def hidden(self) -> None: ...
+
+    def migrate(self, version: int) -> None:
+        return hidden(self)
+
+    def ring(self) -> None:
+        return hidden(self)
+
+    with pytest.raises(CommandError, match="hidden must finish before it returns"):
+        release(holding(int, 1), {"t": dict[str, int]}, {"migrate": migrate}).migrate()
+    bench = Bench(machine({"timers": Timers}, {"ring": write(ring)})).migrate()
+    bench(lambda m: m.timers.after(0, key="k").ring())
+    with pytest.raises(TypeError, match="hidden must finish before it returns"):
+        bench(lambda m: m.timers.fire(m, "k", bench.store.wall_ms, "", ""))
+
+
 def test_a_value_that_becomes_text_is_logged(caplog) -> None:
     warn_as_text.cache_clear()
     assert holding(int | str, Decimal(5))(lambda m: m.t["a"]) == "5"
