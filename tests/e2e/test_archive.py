@@ -273,13 +273,16 @@ def test_backups_are_not_taken_from_a_listed_node_of_another_cluster(
     assert found(archive, "^set key second")
 
 
+@pytest.mark.parametrize("login", ["", "redis://operator:secret@"])
 def test_an_archive_passes_over_a_listed_node_that_refuses_its_login(
-    nodes: Callable[..., Node], tmp_path: Path
+    nodes: Callable[..., Node], tmp_path: Path, login: str
 ) -> None:
     locked, real, archive = nodes("1").start(), nodes("2").start(), tmp_path / "archive"
-    eventually(lambda: locked.client().execute_command("ACL", "SETUSER", "default", ">other"))
-    eventually(real.is_ready)
-    with following(f"{locked.addr},{real.addr}", archive):
+    user = "operator" if login else "default"
+    eventually(lambda: locked.client().execute_command("ACL", "SETUSER", user, ">other"))
+    rules = "operator", "on", ">secret", "~*", "+@all"
+    eventually(lambda: real.client().execute_command("ACL", "SETUSER", *rules))
+    with following(f"{login}{locked.addr},{real.addr}", archive):
         real.client().set("key", "value")
         catch_up(archive, real)
 

@@ -145,6 +145,7 @@ class Archiver:
             if not self._needed_index:
                 raise
             self._wait_for("the cluster", str(error))
+            self._inspect()
             return
         except StorageError as error:
             if error.errno not in FULL:
@@ -174,13 +175,18 @@ class Archiver:
             self._say(f"warning: waiting for {what} after entry {self.last}: {why}")
         self._awaited = what
 
-    def _tidy(self) -> None:
-        """Ask for a snapshot if files are missing or damaged, and remove the obsolete ones."""
+    def _inspect(self) -> Archive:
+        """Ask for a snapshot if files are missing or damaged."""
         archive, inspector = Archive(self._folder), self._inspector
         if self._is_restorable() and (problem := inspector.problem(archive, self.last)):
             self._say(f"warning: {problem}; fetching a new snapshot to continue from")
             self._snapshot_index, self.lost_at = 0, time.time()
             self._require_snapshot(self.last)
+        return archive
+
+    def _tidy(self) -> None:
+        """Inspect the files, and remove the obsolete ones."""
+        archive = self._inspect()
         try:
             for path in archive.obsolete(time.time(), self._keep_seconds, self._objection):
                 os.unlink(path)
@@ -206,7 +212,7 @@ class Archiver:
 
     def _keep_up(self) -> None:
         """Poll during other work, so that the node keeps its log. `step` deals with errors."""
-        if time.monotonic() >= self._poll_at:
+        if time.monotonic() >= self._poll_at and self._awaited != "the cluster":
             with contextlib.suppress(RaftException):
                 self._poll()
 

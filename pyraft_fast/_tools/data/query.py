@@ -25,8 +25,11 @@ def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddress
     return with_login(re.sub(r"(\d+)", r":\1", address) if is_bare else address, args)
 
 
-def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
-    """Run one command. Raises NoAnswer if the node is silent, and else RaftException."""
+def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool = False) -> Any:
+    """Run one command. Raises NoAnswer if the node is silent, and else RaftException.
+
+    If the login fails, the default user may still run it, unless it `needs_login`.
+    """
     commands = [["AUTH", named.user, named.password]] if named.password else []
     commands.append([*words])
     try:
@@ -36,12 +39,13 @@ def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
     except OSError as error:
         reason = getattr(error, "strerror", None) or error
         raise NoAnswer(f"no node answers at {member} ({reason})") from None
+    is_refused = isinstance(reply, ReplyError) and reply.code == NoAuth.code
+    if login and (is_refused or (needs_login and str(login[0]).startswith(WrongPass.code))):
+        raise WrongPass(f"{member} rejected the user name or password")
     if not isinstance(reply, ReplyError):
         return reply
-    if not str(reply).startswith("NOAUTH"):
+    if not is_refused:
         raise RaftException(f"{member} answers: {str(reply).removeprefix('ERR ')}")
-    if login:
-        raise WrongPass(f"{member} rejected the user name or password")
     with explained():
         raise NoAuth(str(reply))
 

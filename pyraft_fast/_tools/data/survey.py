@@ -30,7 +30,7 @@ class Survey:
 
     def _ask(self, node: Address) -> str | None:
         try:
-            cluster: str = ask(self._named, node, "RAFT.ENTRIES", FUTURE_INDEX)[0]
+            cluster: str = ask(self._named, node, "RAFT.ENTRIES", FUTURE_INDEX, needs_login=True)[0]
         except (NoAuth, WrongPass):
             return None
         except RaftException:

@@ -386,6 +386,15 @@ def test_an_archiver_is_not_current_while_the_log_is_shorter_than_its_own(
     assert "its log ends at entry 5" in said[-1]
 
 
+def test_a_lost_file_is_noticed_while_the_cluster_is_down(cluster: Any, tmp_path: Path) -> None:
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    follower.step()
+    cluster.is_down = True
+    os.unlink(Archive(str(tmp_path)).backups[0].path)
+    follower.step()
+    assert follower.lost_at
+
+
 def test_a_restart_does_not_reset_the_lag(cluster: Any, tmp_path: Path) -> None:
     os.utime(add_backup(tmp_path, 10), (0, time.time() - 500))
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
