@@ -12,7 +12,8 @@ cdef class ValueType:
     cdef public ValueType declared
     cdef public str title
     cdef public tuple classes
-    cdef public bint is_simple, is_fixed, has_limits, has_generated, has_enums, has_fallbacks, escapes_null
+    cdef public bint is_simple, is_fixed, has_limits, has_generated, has_enums, escapes_null
+    cdef public bint has_fallbacks
 
     @cython.locals(text=str)
     cpdef read(self, word, bint is_typed=*)

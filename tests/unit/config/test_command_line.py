@@ -11,7 +11,8 @@ import pytest
 
 from pyraft_fast import cli, raft
 from pyraft_fast._config.address import parse_address, read_address
-from pyraft_fast._tools.console import query, status
+from pyraft_fast._tools.console import status
+from pyraft_fast._tools.data import query
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
 from pyraft_fast.node import RaftNode
 from tests.unit.server.fake import eventually, running
