@@ -144,6 +144,7 @@ class FieldMigration(NamedTuple):
     source: str
     old: ValueType
     function: Callable[[Any], Any]
+    returns_record: bool  # by its annotation
 
 
 class Shape(NamedTuple):
@@ -419,7 +420,9 @@ def _steps(
         field = fields[member.field]
         source = field if member.source == member.field else member.source
         old = _with_names(member.function, parameters[0], hints[parameters[0]], where)
-        steps[field] = FieldMigration(source, ValueType(old, where), member.function)
+        steps[field] = FieldMigration(
+            source, ValueType(old, where), member.function, is_record(hints.get("return"))
+        )
         used += {field, source}
         if any(_is_copy(member, _converters(cls)) for cls in kind.machine_earlier):
             logger.warning(

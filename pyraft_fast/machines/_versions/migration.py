@@ -64,7 +64,9 @@ def _checked(
         if is_replayed:
             return step
         form = release.part_of(field).form_of(field)
-        return step._replace(function=_within(decimals, keeping_names(step, form)))
+        function = keeping_names(step, form)
+        function = _returning(function) if step.returns_record else function
+        return step._replace(function=_within(decimals, function))
 
     losses_of = cache(partial(release.timer_losses, stored=stored))
 
@@ -78,6 +80,18 @@ def _checked(
         return table.checked(new)
 
     return step._replace(function=_within(decimals, wraps(step.function)(convert)))
+
+
+def _returning(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """A forgotten `return` would turn every item of a `dict[str, Seat | None]` into None."""
+
+    @wraps(function)
+    def run(old: Any) -> Any:
+        if (new := function(old)) is None and old is not None:
+            raise TypeError("it has returned None, which its annotation does not allow")
+        return new
+
+    return run
 
 
 def _within(decimals: Context, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
@@ -240,12 +254,14 @@ class Migration:
         if name not in self.release.schema:
             dropping = f"delete all of it with drops=[{name!r}]"
             return f"{loss}; declare it again, carry it over with @converts, or {dropping}"
-        if loss.startswith(f"{name}.keys()") and name in self.release.tables:
+        is_table = name in self.release.tables
+        if is_table != (TABLE in self._schema[name]) or (
+            is_table and loss.startswith(f"{name}.keys()")
+        ):  # a converter changes only values
             return (
-                f"{loss}; keep {name} as it was, fill a dict with another name from it in "
+                f"{loss}; keep {name} as it was, fill a field with another name from it in "
                 f"`migrate`, and delete the old one with drops=[{name!r}]"
             )
-        is_table = name in self.release.tables
         how = f"call self.{attribute}.clear()" if is_table else f"set self.{attribute}"
         return (
             f"{loss}; keep the data with a @converts({attribute!r}) that returns the new type. To "

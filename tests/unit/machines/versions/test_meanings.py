@@ -216,11 +216,32 @@ def test_the_advice_for_other_keys_keeps_the_data() -> None:
 
     before = Bench(machine({"t": dict[int, int]})).migrate()
     before(lambda m: m.t.update({1: 2}))
-    with pytest.raises(CommandError, match=r"fill a dict with another name .* drops=\['t'\]"):
+    with pytest.raises(CommandError, match=r"fill a field with another name .* drops=\['t'\]"):
         release(before, {"t": dict[str, int]}).migrate()
     fields = {"t": dict[int, int], "by_name": dict[str, int]}
     after = release(before, fields, {"migrate": migrate}, drops=["t"]).migrate()
     assert after(lambda m: (dict(m.t), dict(m.by_name))) == ({}, {"1": 2})
+
+
+def test_the_advice_for_a_list_that_becomes_a_dict_keeps_the_data() -> None:
+    def migrate(self, version):
+        self.by_id.update(enumerate(self.t))
+
+    before = Bench(machine({"t": list[str]})).migrate()
+    before(lambda m: m.t.append("a"))
+    with pytest.raises(CommandError, match=r"fill a field with another name .* drops=\['t'\]"):
+        release(before, {"t": dict[int, str]}).migrate()
+    fields = {"t": list[str], "by_id": dict[int, str]}
+    after = release(before, fields, {"migrate": migrate}, drops=["t"]).migrate()
+    assert after(lambda m: (m.t, dict(m.by_id))) == ([], {0: "a"})
+
+
+def test_a_converter_that_forgets_to_return_its_record_is_refused() -> None:
+    kind = account()
+    step = converts("t")(typed(lambda value: None, value=kind | None, **{"return": kind}))
+    after = release(holding(kind | None, kind(1)), {"t": dict[str, kind | None]}, {"step": step})
+    with pytest.raises(CommandError, match="it has returned None"):
+        after.migrate()
 
 
 def test_a_default_that_does_not_fit_its_field_is_never_stored() -> None:
