@@ -4,8 +4,9 @@ Elections do not compare priorities, because the node with the longest log must 
 node with priority 0 merely campaigns later. Whoever wins hands over once a better voter has been
 fit for a while, has caught up with the log as it was when that time began, and then reports again.
 
-A node that refuses writes when it is elected hands over to any fit voter. A leader that fills up
-later stays, because its `maxmemory` is what stops the cluster's data from growing.
+A node that refuses writes when it is elected hands over to any fit voter, even if an operator has
+chosen it. A leader that fills up later stays, because its `maxmemory` is what stops the
+cluster's data from growing.
 
 Priorities never refuse a transfer. After an operator's transfer they have no effect for ten
 minutes, unless one of them changes or another node is elected.
@@ -53,7 +54,8 @@ class Placement:
         """Start a transfer if one is due."""
         self._notice_changes(raft)
         own = NOBODY if self._is_stopgap else raft.config.priority
-        peer = None if raft.ticks < self._held_until_tick else _preferred(raft, own)
+        is_held = raft.ticks < self._held_until_tick and not self._is_stopgap
+        peer = None if is_held else _preferred(raft, own)
         priority = NOBODY if peer is None else raft.settings_of(peer.nid).priority
         if priority != self._priority:
             self._priority, self._since_tick, self._due = priority, raft.ticks, raft.log.last

@@ -21,6 +21,7 @@ from zlib import crc32
 
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.computed import Executor, Interrupted, Result
+from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import call_mark
 from pyraft_fast._ipc.call_mark import LAYOUT, MARK_BYTES, SERIAL, SERIAL_AT, TERM, TERM_AT, Memory
@@ -249,6 +250,8 @@ class CallSupervisor:
             name = unpinned(words[0].lower())
             if len(self._names) < NAMES_MAX:
                 self._names[words[0]] = name
+        if name == COMPUTED_STEP:  # the switch runs the same code as the rehearsal of a migration
+            return self._id_of([f"{words[1]}.migrate"])
         if self._executor.is_timer(words):
             checksum = crc32(packb(words[:2]))
             # Timers name their command from level 6 on. An earlier suspect keeps its old name.

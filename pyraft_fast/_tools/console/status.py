@@ -88,7 +88,7 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
         if one["state"] == "not ready" and not infos.get(one["address"]):
             status["problems"].append(f"{one['address']} does not answer; its program may hang")
     for other, theirs in () if groups else listed.items():
-        if all(_standing(theirs)) and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
+        if _standing(theirs)[1] and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
             status["problems"].append(f"{other} belongs to another cluster, and has other data")
             status["health"] = status["health"].replace("healthy", "degraded")
     return status

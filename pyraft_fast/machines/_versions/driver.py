@@ -305,7 +305,7 @@ class MigrationDriver:
 
     def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
         """Call it under the guards of a write. NotImplemented if that has cost another node."""
-        words = [what or f"{self._lineage.name}.migrate", release.code]
+        words = [what, release.code] if what else [f"{self._lineage.name}.migrate"]
         try:
             return self._executor.dry_run(lambda _: function(), words)
         except MemoryError:

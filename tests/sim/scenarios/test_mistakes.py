@@ -152,6 +152,28 @@ def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
         assert cluster.client().call("shop.put", "c", "d") == ["c", "d"]
 
 
+def test_a_migration_that_crashes_only_after_its_rehearsal_costs_one_node(monkeypatch):
+    rehearsed = set()
+
+    class Newer(Shop, name="shop", version=2, earlier=[Shop]):
+        def migrate(self, version: int) -> None:
+            machine = asyncio.get_running_loop().process.machine
+            if machine in rehearsed:
+                crash()
+            rehearsed.add(machine)
+
+    fork_with(monkeypatch, lambda: [True])
+    monkeypatch.setattr(SnapshotScheduler, "save_copy", lambda it, saved, _: it.want(saved, None))
+    with Cluster(machines=[Shop]) as cluster:
+        cluster.client().call("shop.put", "a", "b")
+        for node in cluster.nodes:
+            cluster.restart(node, machines=[Newer])
+            cluster.run(2)
+        cluster.run(30)
+        assert len(cluster.running()) == 2
+        assert "shop has version 2 now" in cluster.leader().log
+
+
 @pytest.mark.parametrize("mistake", [sys.exit, crash])
 def test_a_default_factory_that_fails_in_the_background_costs_at_most_one_node(
     monkeypatch, mistake

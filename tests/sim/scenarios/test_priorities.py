@@ -167,6 +167,16 @@ def test_a_full_node_that_wins_an_election_hands_over(cluster: Cluster) -> None:
     assert cluster.client(last).call("counter.add") == 1
 
 
+def test_a_full_node_gives_back_the_leadership_that_an_operator_sends_it(cluster: Cluster) -> None:
+    leader, (full, down) = cluster.leader(), cluster.followers()
+    fill(cluster, full)
+    cluster.kill(down)
+    cluster.run(1)
+    cluster.client(leader).call("raft", "transfer")
+    assert full.raft.is_leader
+    cluster.run_until(lambda: leader.raft.is_leader, SETTLE_SECONDS)
+
+
 class Misfit(Machine, name="counter"):
     n: list[str]
 

@@ -228,10 +228,11 @@ def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> No
     assert found["problems"] == ["127.0.0.1:1 is not ready: no leader"]
 
 
-def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch: Any) -> None:
+@pytest.mark.parametrize("ready", [{1, 2}, {1}])
+def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch: Any, ready) -> None:
     def ask(named: Any, member: Any, *words: Any) -> str:
         fields = ("node_id", "voters", "leader_id", "cluster_id", "term")
-        lines = ["raft_ready:1", "raft_role:leader", "raft_leader_addr:"]
+        lines = [f"raft_ready:{int(member.port in ready)}", "raft_role:leader", "raft_leader_addr:"]
         return "\n".join(lines + [f"raft_{name}:{member.port}" for name in fields])
 
     named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in (1, 2)])
