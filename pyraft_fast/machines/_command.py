@@ -154,8 +154,8 @@ class MachineCommand:
 
         def prepare(words: list[Any]) -> None:
             wanted = words[0].partition("@")[2]
-            if wanted and not method.since <= int(wanted) <= version:
-                raise self._lineage.mismatch(method.name, int(wanted), version)
+            if wanted:
+                self._lineage.check_pin(method, version, int(wanted))
             preparation.run(words, bool(wanted))
 
         def guarded(words: list[Any]) -> None:

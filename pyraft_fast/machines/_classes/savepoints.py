@@ -138,7 +138,7 @@ class EarlierMachine:
         own = vars(self)
         own["_transaction"], own["_refusal"] = other._work, refusal
         for name, method in shape_of(kind).methods.items():
-            if method.since <= (other.machine_version or 1) and name in vars(other):
+            if method.serves(other.machine_version or 1) and name in vars(other):
                 own[name] = vars(other)[name]
 
     def __getattr__(self, name: str, value: Any = None) -> NoReturn:

@@ -72,6 +72,11 @@ class Method(NamedTuple):
     since: int  # the first version of the machine in which it has this meaning
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
     is_internal: bool
+    skipped: tuple[range, ...]  # later versions that `since` does not cover; see `_skipped`
+
+    def serves(self, version: int) -> bool:
+        """Whether it has the same meaning in a version, which is not above that of its class."""
+        return self.since <= version and not any(version in gap for gap in self.skipped)
 
     @property
     def forms(self) -> list[ValueType]:
@@ -538,5 +543,18 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
     return Method(
         called, command.method, command.is_write, command.waits, command.grows, tuple(parameters),
-        more, answer, signature, since, tuple(keywords), command.is_internal,
+        more, answer, signature, since, tuple(keywords), command.is_internal, _skipped(kind, name),
     )  # fmt: skip
+
+
+def _skipped(kind: type[Machine], name: str) -> tuple[range, ...]:
+    """In `class V4(V2, earlier=[V3])`, V2's `since=1` says nothing about V3, unless V3 does."""
+    bases: Any = (cls for cls in kind.__mro__[1:] if issubclass(cls, Machine) and name in dir(cls))
+    base = None if name in vars(kind) else next(bases, None)
+    if base is None or base.machine_name != kind.machine_name:
+        return ()
+    last = base.machine_version or 1
+    for cls in sorted(kind.machine_earlier, key=lambda cls: cls.machine_version):
+        method = shape_of(cls).methods.get(name)
+        last = max(last, cls.machine_version) if method and method.serves(last) else last
+    return *_skipped(base, name), range(last + 1, kind.machine_version)

@@ -575,7 +575,8 @@ class Lineage:
     def mismatch(self, name: str, wanted: int, active: int) -> RaftException:
         """The error for a call that belongs to another version than the state."""
         text = f"'{name}' of version {wanted} was not executed: {self.name} has version {active}"
-        if wanted < active:
+        newest = self.newest.methods.get(name) if active < self.newest.version else None
+        if wanted < active and not (newest and newest.serves(wanted)):
             return CommandError(f"{text}; upgrade the caller")
         reason = self.entry.problem or "it is migrated once all nodes have the new version"
         return TryAgain(f"{text}; {reason}")
@@ -600,10 +601,26 @@ class Lineage:
     def admit_pin(self, release: Release, method: Method, called: str) -> bool:
         """The last part of `admit`: check the version in a pinned name, and stamp the state."""
         if "@" in called:
-            wanted = int(called.partition("@")[2])
-            if not method.since <= wanted <= release.version:
-                raise self.mismatch(method.name, wanted, release.version)
+            self.check_pin(method, release.version, int(called.partition("@")[2]))
         return self.stamp(release)
+
+    def check_pin(self, method: Method, version: int, wanted: int) -> None:
+        """Raise unless a method of `version` has the meaning that its caller wants.
+
+        A caller sends its `since`. So a class with `since=2` also serves version 1, if the class
+        of version 2 has `since=1`, and the other way round.
+        """
+        if self.transaction.store.level < LEVEL_MIN:  # all nodes run it, with or without a class
+            fits = method.since <= wanted
+        else:
+            others = ((at, one.methods.get(method.name)) for at, one in self.releases.items())
+            fits = method.serves(wanted) or any(
+                other.serves(version) if at > version else method.serves(at)
+                for at, other in others
+                if other is not None and wanted <= at and other.serves(wanted)
+            )
+        if not fits or wanted > version:
+            raise self.mismatch(method.name, wanted, version)
 
     def admit_other(self, caller: Lineage, wanted: int) -> Machine:
         """The machine in charge, for a command of another one that names version `wanted`."""

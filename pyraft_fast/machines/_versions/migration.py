@@ -359,7 +359,7 @@ class Migration:
     def _check_timers(self) -> None:
         """Refuse to let a timer's 50 euros arrive at a write that takes cents now."""
         shape = self.release.shape
-        kept = {name for name, method in shape.methods.items() if method.since <= self.source}
+        kept = {name for name, method in shape.methods.items() if method.serves(self.source)}
         for field in sorted(shape.timers.keys() - {*self._steps, *self._drops}):
             table = self.release.tables[field]
             waiting = commands_in(table, {*table.set_names, *table.changes})

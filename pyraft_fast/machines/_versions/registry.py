@@ -344,7 +344,7 @@ class Registry(MachineVersions):
             if awaited := lineage.awaited():
                 waiting.append(f"{name} waits for the migration of {awaited}")
             elif lineage.next and all(
-                lineage.active < one.since or lineage.refusal(one.name) for one in methods
+                not one.serves(lineage.active) or lineage.refusal(one.name) for one in methods
             ):
                 waiting.append(f"{name} waits for its migration to version {newest.version}")
         found = {"migrations_failed": failed, "migrations": doing, "machines_waiting": waiting}
