@@ -81,7 +81,8 @@ class TornTail(NamedTuple):
     reason: str
 
     def __str__(self) -> str:
-        return f"{self.path}: cut off at offset {self.offset}, written but never synced: {self[2]}"
+        cause = "probably written but never synced"
+        return f"{self.path}: cut off at offset {self.offset}, {cause}: {self.reason}"
 
 
 class Positions:

@@ -268,7 +268,10 @@ class CallSupervisor:
         LAYOUT.pack_into(self._mark, 0, 0, 0, limit_ms, checksum, command.encode(), self._serial)
         watchdog.command = command
         try:
-            return run(*given)
+            result = run(*given)
+            if watchdog.is_interrupting:  # a bare `except:` has swallowed it, and some of the work
+                raise Interrupted
+            return result
         finally:
             if self._is_forked:
                 os._exit(1)

@@ -31,6 +31,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_machines_refused": "a node's program does not fit the data",
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
+UNANSWERED: Final = "does not answer this user; check CLIENT PAUSE, maxclients and the login there"
 ASKED_AT_ONCE: Final = 32
 Info = dict[str, str]
 
@@ -84,9 +85,13 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     infos = listed | _raft_infos(named, others) | {me: info}
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
+    given = {*map(str, named.members)}  # other members may be out of our reach
     for one in status["members"]:
         if one["state"] == "not ready" and not infos.get(one["address"]):
             status["problems"].append(f"{one['address']} does not answer; its program may hang")
+        elif one["state"] == "ready" and one["address"] in given and not infos.get(one["address"]):
+            status["problems"].append(f"{one['address']} {UNANSWERED}")
+            status["health"] = status["health"].replace("healthy", "degraded")
     for other, theirs in () if groups else listed.items():
         if _standing(theirs)[1] and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
             status["problems"].append(f"{other} belongs to another cluster, and has other data")

@@ -27,8 +27,9 @@ SHARED: Final = (type, Enum, ModuleType, StoreView, Machine)  # no value owns th
 class Savepoint:
     """How to return to the moment at which an inner call began."""
 
-    def __init__(self, transaction: MachineTransaction) -> None:
+    def __init__(self, transaction: MachineTransaction, is_read: bool) -> None:
         self.outer: Savepoint | None = transaction.savepoint
+        self.is_read: bool = is_read or (self.outer is not None and self.outer.is_read)
         self._noted: set[tuple[int, str]] = set()
         self._objects: dict[int, Any] = {}
         self._orders: dict[int, tuple[dict[str, Any], list[str]]] = {}
@@ -159,7 +160,7 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
             check = partial(_checked, parameter)
             given[name] = tuple(map(check, value)) if parameter is method.more else check(value)
     transaction = machine._work
-    savepoint = transaction.savepoint = Savepoint(transaction)
+    savepoint = transaction.savepoint = Savepoint(transaction, not method.is_write)
     try:
         savepoint.keep([*given.values()])
         answer = method.function(machine, *bound.args, **bound.kwargs)

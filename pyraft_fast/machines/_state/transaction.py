@@ -353,13 +353,15 @@ class StoreView:
             value = form.fetch(stored, notes)
         except msgspec.ValidationError as error:
             raise self.transaction.deferred(self.unreadable(name, error)) from None
-        if self.overlay is None:
-            if notes.lacks_generated and self.is_incomplete and form.has_generated:
-                self.refuse_incomplete(f"{self.title}[{name!r}]")
-        elif notes.has_unknown or (self.transaction.has_unknown and form.classes):
-            self.transaction.note_unknown((self.title, name), form, decode(stored), value)
-        elif form.is_fixed and form.classes:
-            self.transaction.fetched.append((form, value))
+        if notes.lacks_generated and self.is_incomplete and form.has_generated:
+            savepoint = self.transaction.savepoint
+            if self.overlay is None or form.is_fixed or (savepoint and savepoint.is_read):
+                self.refuse_incomplete(f"{self.title}[{name!r}]")  # the default would not be stored
+        if self.overlay is not None:
+            if notes.has_unknown or (self.transaction.has_unknown and form.classes):
+                self.transaction.note_unknown((self.title, name), form, decode(stored), value)
+            elif form.is_fixed and form.classes:
+                self.transaction.fetched.append((form, value))
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
         return value

@@ -616,9 +616,10 @@ class RecordCodec(Codec):
         if self.checks and purpose.is_strict:
             for check in self.checks:
                 check(value)
-        if self._class is dict and purpose.is_strict and len(value) > len(data):
+        is_kept = purpose.is_strict or purpose.is_call
+        if self._class is dict and is_kept and len(value) > len(data):
             records.warn_undeclared(self.cls, value.keys() - self._blank.keys())
-        elif self._is_open and purpose.is_strict and len(value.__dict__) > len(self._slots):
+        elif self._is_open and is_kept and len(value.__dict__) > len(self._slots):
             records.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)

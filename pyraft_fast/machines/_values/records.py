@@ -218,7 +218,8 @@ def _check_constants(names: tuple[str, ...], value: Any) -> None:
     """Raise TypeError if an instance has its own value for one of them."""
     for name in names:
         if getattr(value, name) not in (getattr(type(value), name),):
-            raise TypeError(f"{type(value).__name__}.{name} would not be stored: annotate it")
+            advice = "annotate it in a class with @dataclass"
+            raise TypeError(f"{type(value).__name__}.{name} would not be stored: {advice}")
 
 
 def takes_attributes(cls: Any) -> bool:
@@ -228,8 +229,12 @@ def takes_attributes(cls: Any) -> bool:
 
 
 def own_attributes(value: Any) -> set[str]:
-    """The public attributes of an instance, without cached properties."""
-    return {name for name in vars(value) if name[0] != "_" and not hasattr(type(value), name)}
+    """The public attributes of an instance, without cached properties and its class's constants."""
+    return {
+        name for name, item in vars(value).items()
+        if name[0] != "_" and (shared := getattr(type(value), name, msgspec.UNSET)) is not item
+        and not hasattr(shared, "__get__")
+    }  # fmt: skip
 
 
 def warn_undeclared(cls: Any, names: set[Any]) -> None:

@@ -209,6 +209,25 @@ def test_status_prefers_a_member_to_an_empty_node(monkeypatch: pytest.MonkeyPatc
     assert status.fetch(named)["term"] == 7
 
 
+@pytest.mark.parametrize(("ports", "health"), [((1, 2), "degraded"), ((1,), "healthy")])
+def test_status_names_a_listed_node_that_does_not_answer(monkeypatch: Any, ports, health) -> None:
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        if member.port == 2:
+            raise NoAnswer
+        return (
+            "raft_node_id:1\nraft_ready:1\nraft_term:2\nraft_cluster_id:7\nraft_role:leader\n"
+            "raft_voters:1,2\nraft_leader_id:1\nraft_leader_addr:\n"
+            "raft_peer0:nid=2,addr=127.0.0.1:2,role=voter,up=True,ready=True"
+        )
+
+    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in ports])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    found = status.fetch(named)
+    assert found["health"] == health
+    assert found["problems"] == [f"127.0.0.1:2 {status.UNANSWERED}"] * (2 in ports)
+
+
 def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> None:
     def ask(named: Any, member: Any, *words: Any) -> str:
         is_ready, peer = member.port == 2, 3 - member.port

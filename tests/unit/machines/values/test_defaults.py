@@ -83,6 +83,22 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
     assert run.migrate()(lambda m: ([*m.t.values()], m.t.is_incomplete)) == (values, False)
 
 
+def test_a_write_stores_the_generated_default_that_it_sees_or_is_refused() -> None:
+    def upgraded(old: Any, new: Any) -> Bench:
+        first = Bench(machine({"t": dict[str, old]})).migrate()
+        first(lambda m: m.t.update(a=old(1), b=old(2), c=old(3)))
+        return Bench(machine({"t": dict[str, new]}, {"get": read(get)}), before=first)
+
+    def get(self: Any) -> str:
+        return str(self.t["a"].id)
+
+    run = upgraded(account(), account(GENERATED))
+    with pytest.raises(TryAgain, match="still waiting for the default"):
+        run(lambda m: m.other(type(m)).get())
+    seen = run(lambda m: [one.id for one in m.t.values()])
+    assert run.migrate()(lambda m: [one.id for one in m.t.values()]) == seen
+
+
 def test_migrate_sees_the_generated_defaults_that_are_stored() -> None:
     def migrate(self: Any, version: int) -> None:
         self.ids = [one.id for one in self.t.values()]

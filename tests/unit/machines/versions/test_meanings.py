@@ -108,6 +108,18 @@ def test_a_member_of_a_str_enum_finds_its_equal_key() -> None:
     assert holding(int, 7)(lambda m: (member in m.t, m.t.get(member))) == (True, 7)
 
 
+def test_an_attribute_that_an_argument_loses_is_logged(caplog) -> None:
+    class Airport(account()):  # without @dataclass
+        terminal: str = "none"
+
+    ride = Airport(1)
+    ValueType(Airport, "an argument").plain(ride)
+    assert not caplog.messages
+    ride.terminal = "T2"
+    ValueType(Airport, "an argument").plain(ride)
+    assert caplog.messages == ["Airport does not declare 'terminal', so that is not stored"]
+
+
 def test_whatever_is_not_stored_as_it_was_given_is_logged(caplog) -> None:
     holding(account(), {"cents": 1, "rights": 7})
     record = account()

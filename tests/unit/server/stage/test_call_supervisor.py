@@ -39,6 +39,10 @@ class Photos(Machine):
             while True:
                 with contextlib.suppress(Exception):
                     self.sizes.get(name)
+        elif how == "swallow":
+            with contextlib.suppress(BaseException):
+                while True:
+                    self.sizes.get(name)
         elif how == "block":
             ANSWER.wait()
         elif how == "regex":
@@ -95,6 +99,13 @@ def test_python_code_is_interrupted_at_the_limit_and_undone(node):
         assert first == os.getpid() != last, "later calls of the command are isolated"
         assert client.ask("photos.show") == [["a", 1, 0], ["c", 1, 0]]
     assert any(re.match(rf"photos.add has run for 0 s, at {__file__}", one) for one in node.lines)
+
+
+def test_a_write_that_swallows_its_interruption_is_undone_too(node):
+    with node.client() as client:
+        _, error, _ = client.ask("photos.add a", "photos.add a swallow", "photos.add a")
+        assert "was interrupted after 1 s" in error
+        assert client.ask("photos.show") == [["a", 2, 0]]
 
 
 def test_a_node_that_cannot_interrupt_a_write_says_that_it_hangs(node):
