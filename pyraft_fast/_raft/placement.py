@@ -5,8 +5,8 @@ node with priority 0 merely campaigns later. Whoever wins hands over once a bett
 fit for a while, has caught up with the log as it was when that time began, and then reports again.
 
 A node that refuses writes when it is elected hands over to any fit voter, even if an operator has
-chosen it. A leader that fills up later stays, because its `maxmemory` is what stops the
-cluster's data from growing.
+chosen it. A leader that fills up later stays, because its `maxmemory` is what stops the cluster's
+data from growing.
 
 Priorities never refuse a transfer. After an operator's transfer they have no effect for ten
 minutes, unless one of them changes or another node is elected.

@@ -118,6 +118,8 @@ class Watchdog:
             self.is_interrupting = True  # first, so that a call which ends now waits in `disarm`
             if self.command:
                 interrupt(self._serving_thread, Interrupted)
+            else:  # or the next call would count as interrupted
+                self.is_interrupting = False
         elif command and seconds >= SLOW_SECONDS and now >= self._warn_at.get(command, 0.0):
             self._warn_at[command] = now + WARN_SECONDS
             self._host.log_warn(

@@ -44,7 +44,10 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
         return {name: kind for name, kind in self.removed.items() if "." not in name} | self.schema
 
     def withdrawn_from(self, field: str) -> Labels:
-        """The withdrawn members that a field may hold, except those of data that were dropped."""
+        """The withdrawn members that a field may hold, except those of data that were dropped.
+
+        Unlike the paths in `removed`, theirs name the class in a union, as in "[](Dog).breed".
+        """
         removed = tuple(f"{path}{end}" for path in self.removed for end in ".[")
         return {
             path: names
