@@ -41,6 +41,7 @@ for declarations, kind, value, key_kind, key in json.load(sys.stdin):
 )
 # Release 0.5 loses data in these: see the changelog.
 REPAIRED = ("'null'", "inf")
+FOLDED = "30, fold=1)"  # a time without a zone
 
 
 def case(seed: int) -> list[str]:
@@ -52,7 +53,7 @@ def case(seed: int) -> list[str]:
         is_keyed = kind.has("dict", "defaultdict", "Counter")
         is_repaired = any(text in texts[1] + texts[0] * is_keyed for text in REPAIRED)
         has_none_key = is_keyed and "None" in texts[0] and kind.has("str", "path", "address")
-        if not (kind.has("extended") or is_repaired or has_none_key):
+        if not (kind.has("extended") or is_repaired or has_none_key or FOLDED in texts[0]):
             return [
                 kinds.declarations(kinds.Changes(), kind, key),
                 kind.text,
