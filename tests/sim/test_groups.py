@@ -73,6 +73,17 @@ def test_an_element_is_put_back_where_its_slot_is_now(monkeypatch):
     play(monkeypatch, scene)
 
 
+def test_disputed_slots_are_reported_once_the_dispute_has_lasted(monkeypatch):
+    async def scene(pair, first, second):
+        topology = first.service.shard.rows.router.topology
+        monkeypatch.setattr(type(topology), "disputed", lambda *_: 7)
+        for seconds, wanted in (1, ""), (4, "7"):
+            await asyncio.sleep(seconds)
+            assert first.service.readiness.info()["slots_disputed"] == wanted
+
+    play(monkeypatch, scene)
+
+
 def test_messages_arrive_once_and_in_order_over_bad_links(monkeypatch):
     async def scene(pair, first, second):
         line, heard = second.simulation.connections.dial(second), []

@@ -41,6 +41,7 @@ class Readiness:
         self._unanswered = 0  # seconds without a status of consensus
         self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
         self._starved = 0  # seconds in which its log has lacked committed entries, and not grown
+        self._disputed_seconds = 0
         self._target = 0  # the last entry known to be committed
         # Under load a node always trails that a little. With targets of 500 and, a second later,
         # 900, it is behind only if it has not applied 500 by then.
@@ -125,14 +126,19 @@ class Readiness:
             return text
         return f"{text} of {self._target:,} ({100 * (index - began) // (self._target - began)} %)"
 
+    def _disputed(self) -> str:
+        """The slots with two owners or none. Only a leader can tell, since a follower may lag."""
+        state, leads = self._router.state, self._roles.current.role == "leader"
+        return str(self._router.topology.disputed(state)) if state is not None and leads else ""
+
     def info(self) -> dict[str, object]:
         """Return the fields for INFO and metrics."""
         replaying, left = self.is_replaying, max(0, self._target - self._applier.index)
         siblings = self._router.siblings  # a probe asks about the whole machine
         unready = self.why_not() or (siblings.why_not_ready() if siblings else "")
-        state, disputed = self._router.state, ""
-        if state is not None and self._roles.current.role == "leader" and not unready:
-            disputed = str(self._router.topology.disputed(state))  # a follower's log may lag
+        # A leader that has been replaced lacks the later moves too, until it notices that.
+        is_lasting = self._disputed_seconds > 1 + 2 * self._settings.election_ms[1] / 1000
+        disputed = self._disputed() if is_lasting and not unready else ""
         return {
             "unready": unready, "replaying": replaying, "slots_disputed": disputed,
             "replay_remaining": left if replaying else 0,
@@ -150,6 +156,7 @@ class Readiness:
         stable, last = status.get("stable", 0), status.get("last", 0)
         self._unsynced = self._unsynced + 1 if self._stable == stable < last else 0
         self._starved = self._starved + 1 if self._stable == last < self._target else 0
+        self._disputed_seconds = self._disputed_seconds + 1 if self._disputed() else 0
         self._stable, self._unanswered = stable, 0
         self._take(status)
         if self._unsynced == STUCK_SECONDS and not self._is_disk_full:
