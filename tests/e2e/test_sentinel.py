@@ -161,10 +161,11 @@ def test_clients_of_node_js_follow_the_leader(three: Cluster, modules: Path, cli
         assert program.stdout is not None
         assert program.stdin is not None
         try:
-            assert int(program.stdout.readline()) == 10
+            # node-redis also prints its errors while there is no leader.
+            counts = (int(line) for line in program.stdout if line.strip().isdigit())
+            assert next(counts) == 10
             old.kill()
-            lines = [int(program.stdout.readline()) for _ in range(30)]
-            assert lines[-1] == 310
+            assert [next(counts) for _ in range(30)][-1] == 310
             program.stdin.write("over\n")
             program.stdin.flush()
             last = next(line for line in program.stdout if line.startswith("["))
