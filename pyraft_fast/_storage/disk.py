@@ -243,9 +243,9 @@ def read_exactly(disk: Disk, fd: int, size: int, offset: int) -> bytes:
 
 
 @contextlib.contextmanager
-def opened(disk: Disk, path: str) -> Iterator[int]:
-    """Keep an existing file open for reading. Raises OSError."""
-    fd = disk.open(path)
+def opened(disk: Disk, path: str, *, writable: bool = False) -> Iterator[int]:
+    """Keep an existing file open. Raises OSError."""
+    fd = disk.open(path, writable=writable)
     try:
         yield fd
     finally:

@@ -136,6 +136,12 @@ class FakeDisk:
         if offset < len(file.live):
             file.live[offset] ^= mask
 
+    def zero_end(self, path: str, size: int) -> None:
+        """Turn the last `size` bytes that were written to a segment into zeros."""
+        file = self.files[path]
+        end = len(bytes(file.live).rstrip(b"\0"))
+        file.durable[end - size : end] = file.live[end - size : end] = bytes(size)
+
     def remove(self, ending: str) -> list[str]:
         """Delete the files with this ending, as a cleanup job does. Return their names."""
         gone = [name for name in sorted(self.files) if name.endswith(ending)]

@@ -24,9 +24,10 @@ from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import CallJob
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.lock import HeldLock
-from pyraft_fast._storage.manifest import write_manifest
+from pyraft_fast._storage.manifest import record_synced, write_manifest
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.segment_repair import is_in_place
+from pyraft_fast._storage.write_groups import Head
 from pyraft_fast.errors import RaftException, StartError, StorageError
 
 CHECK_SECONDS: Final = 1.0
@@ -57,6 +58,7 @@ class FileWatch:
         self._lock = lock
         self._checking = asyncio.Lock()
         self._recorded = 0  # the segment that the manifest names
+        self._synced = 0  # and the offset in it
         self._snapshot = ("", 0)  # the path and size of the snapshot at the last check
 
     async def run(self) -> None:
@@ -90,11 +92,17 @@ class FileWatch:
             not self._recorded or _size(self._disk, self._manifest) > 0
         )
         if segments and is_whole and is_rest_there:
-            newest = segments[-1].head
-            is_new = newest.sequence != self._recorded
-            if is_new and write_manifest(self._folder, newest, self._disk):
-                self._recorded = newest.sequence
+            self._update_manifest(segments[-1].head)
         return Findings(is_whole, is_rest_there, _size(self._disk, snapshot) if snapshot else 0)
+
+    def _update_manifest(self, newest: Head) -> None:
+        if newest.sequence != self._recorded:
+            if not write_manifest(self._folder, newest, self._disk):
+                return
+            self._recorded, self._synced = newest.sequence, 0
+        synced = self._wal.synced_bytes(newest)
+        if synced > self._synced and record_synced(self._folder, newest, synced, self._disk):
+            self._synced = synced
 
     def _renew(self) -> None:
         """Lock the folder again, and have the next check write the manifest. Runs in a thread."""

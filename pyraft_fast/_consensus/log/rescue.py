@@ -35,6 +35,7 @@ from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._storage import names
 from pyraft_fast._storage import snapshot as snapshots
 from pyraft_fast._storage.disk import OS_DISK, Disk, failed, failing, read_file, replace_file
+from pyraft_fast._storage.manifest import lost_tail, synced_offset
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.reader import OpenSegment, read_entries
 from pyraft_fast._storage.segments import LogOnDisk, read_log
@@ -146,7 +147,13 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
     if log is None:
         raise StartError(f"{folder} holds no log of node {nid}: there is nothing to recover")
     found, warnings = snapshots.newest_valid(folder, nid, disk)
-    if log.torn is not None:
+    newest = log.segments[-1]
+    if log.end < (synced := synced_offset(folder, newest.head, disk)):
+        warnings.append(
+            f"{newest.path} is damaged at offset {log.end}: {lost_tail(synced)}; recover another "
+            "node if you can"
+        )
+    elif log.torn is not None:
         warnings.append(str(log.torn))
     if NodeFile.DIVERGED.name_for(nid) in _listed(disk, folder):
         warnings.append(

@@ -47,6 +47,7 @@ from pyraft_fast._storage.disk import (
     write_all,
     write_zeros,
 )
+from pyraft_fast._storage.manifest import lost_tail, synced_offset
 from pyraft_fast._storage.old_files import OldFiles
 from pyraft_fast._storage.reader import OpenSegment, read_entries
 from pyraft_fast._storage.segment_repair import is_in_place, rewrite
@@ -55,6 +56,7 @@ from pyraft_fast._storage.segments import (
     Positions,
     RecoveredLog,
     Segment,
+    damaged,
     find_segments,
     read_log,
 )
@@ -143,6 +145,9 @@ class Wal:
                 f"the log in {folder} is of cluster {identity.cluster}, incarnation "
                 f"{identity.incarnation}, not of {cluster}, {incarnation}"
             )
+        newest = found.segments[-1]
+        if found.end < (synced := synced_offset(folder, newest.head, disk)):
+            raise damaged(newest.path, found.end, lost_tail(synced))
         wal = cls(folder, identity, disk, segment_bytes)
         try:
             wal._take_over(found, start)
@@ -228,6 +233,11 @@ class Wal:
         """The open segments, oldest first. Any thread."""
         with self._lock:
             return list(self._files)
+
+    def synced_bytes(self, head: Head) -> int:
+        """How much of a segment is synced, or 0 if it is not the newest. Any thread."""
+        with self._lock:
+            return self._durable if self._files and self._files[-1].head == head else 0
 
     # Writing
 
@@ -568,8 +578,8 @@ class Wal:
             raise
         with self._lock:
             self._files.append(OpenSegment(spare.fd, path, head))
+            self.end = self._durable = self._sealed = len(top) + len(group)
         self._use_newest()
-        self.end = self._durable = self._sealed = len(top) + len(group)
         self._sync_folder()
 
     def _free_path(self, first_index: int, sequence: int) -> str:

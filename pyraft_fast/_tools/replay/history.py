@@ -17,7 +17,7 @@ from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast._server.link.members import Members, read_members
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OsDisk, failing, read_file
-from pyraft_fast._storage.manifest import has_lost_end
+from pyraft_fast._storage.manifest import has_lost_end, lost_tail, synced_offset
 from pyraft_fast._storage.segments import Segment, find_segments
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
 from pyraft_fast._storage.write_groups import WriteGroup, parse_group
@@ -110,7 +110,9 @@ class NodeHistory(History):
                 f"no log file in {folder} has an intact header. To restore the data of a snapshot, "
                 "name that file in place of the folder"
             )
-        self._newest = self._read(self._segments[-1])  # the node may still be writing
+        # In this order, because the node may still be writing.
+        self._synced = synced_offset(folder, self._segments[-1].head)
+        self._newest = self._read(self._segments[-1])
         self._has_lost_end = folder in files and self._lacks_newest(folder, shown)
         for name in reversed(names.snapshots(shown, self.nid)):
             try:
@@ -189,6 +191,8 @@ class NodeHistory(History):
             offset = group.end
         if size < len(data):
             self.ended = f"{segment.path} is cut off after {size} of {len(data)} bytes"
+        elif segment is self._segments[-1] and offset < self._synced:
+            self.ended = f"{segment.path} is damaged at offset {offset}: {lost_tail(self._synced)}"
         elif group is not None:
             self.ended = (
                 f"{segment.path} is incomplete from offset {offset} on, which is normal after a "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyraft_fast._consensus.log.file_watch import CHECK_SECONDS
 from tests.sim.cluster import Cluster
 
 ADD = """
@@ -49,3 +50,22 @@ def test_an_unanswered_dial_does_not_keep_a_restarted_node_waiting(cluster: Clus
     cluster.run(0.2)
     cluster.start(node)
     cluster.run_until(lambda: node.raft is not None and node.raft.leader, seconds=0.4)
+
+
+def test_a_node_whose_log_ends_in_zeros_makes_no_majority_with_a_laggard(cluster: Cluster) -> None:
+    leader, (harmed, laggard) = cluster.leader(), cluster.followers()
+    cluster.kill(laggard)
+    client = cluster.client(leader)
+    for _ in range(30):
+        client.call("incr", "n")
+    cluster.run(2 * CHECK_SECONDS)
+    cluster.kill(leader, harmed)
+    harmed.disk.zero_end(max(path for path in harmed.disk.files if path.endswith(".log")), 1024)
+    harmed.may_fail = True
+    cluster.start(harmed)
+    cluster.start(laggard)
+    cluster.run_until(lambda: harmed.fatal)
+    assert "although it was synced up to" in harmed.fatal
+    cluster.start(leader)
+    cluster.wait_ready(leader, laggard)
+    assert cluster.client(laggard).call("incr", "n") == 31

@@ -10,7 +10,7 @@ from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import header
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage.disk import OS_DISK
-from pyraft_fast._storage.manifest import write_manifest
+from pyraft_fast._storage.manifest import record_synced, write_manifest
 from pyraft_fast._storage.segments import find_segments
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
 from pyraft_fast._tools.data.rewind import NEVER, find_moment
@@ -100,6 +100,7 @@ HARMS = {
     "flipped": lambda path, data: path.write_bytes(data.replace(b"x" * 100, b"y" * 100, 1)),
     "cut off": lambda path, data: path.write_bytes(data[: len(data) // 2]),
     "no header": lambda path, data: path.write_bytes(bytes(64) + data[64:]),
+    "zeroed": lambda path, data: path.write_bytes(data[:512].ljust(len(data), b"\0")),
     "deleted": lambda path, data: path.unlink(),
 }
 
@@ -112,6 +113,7 @@ def harmed(folder: Path, harm: str, place: int) -> NodeHistory:
     wal.close()
     newest = find_segments(OS_DISK, str(folder), NID)
     write_manifest(str(folder), newest[-1].head)
+    record_synced(str(folder), newest[-1].head, wal.end)
     path = Path(newest[place].path)
     HARMS[harm](path, path.read_bytes())
     return NodeHistory([str(folder)])

@@ -17,7 +17,7 @@ from pyraft_fast._consensus.log import rescue
 from pyraft_fast._limits import MIB
 from pyraft_fast._server.snapshots.snapshot import copy_and_answer
 from pyraft_fast._storage import snapshot
-from pyraft_fast._storage.manifest import write_manifest
+from pyraft_fast._storage.manifest import record_synced, synced_offset, write_manifest
 from pyraft_fast._storage.old_files import OldFiles
 from pyraft_fast._storage.outcomes import OutcomeFiles
 from pyraft_fast._storage.spares import Spares
@@ -191,6 +191,16 @@ def test_a_manifest_names_no_segment_that_can_be_lost() -> None:
         assert segment in disk.files or not any(path.endswith(".manifest") for path in disk.files)
 
 
+def test_a_manifest_keeps_its_offset() -> None:
+    head = opened(FakeDisk()).wal.segments[0].head
+
+    def record(disk: StrictDisk) -> None:
+        assert write_manifest(FOLDER, head, disk) and record_synced(FOLDER, head, 4096, disk)
+
+    for disk, is_done in power_cuts(record, {}):
+        assert synced_offset(FOLDER, head, disk) in ([4096] if is_done else [0, 4096])
+
+
 def test_old_segments_go_oldest_first() -> None:
     """A gap in the log would keep the node from starting."""
     paths = [f"{FOLDER}/{number}" for number in range(3)]
@@ -220,6 +230,7 @@ CAUGHT_BY = {
     "_storage.manifest:write_manifest": [test_a_manifest_names_no_segment_that_can_be_lost],
     "_storage.old_files:OldFiles.delete_all": [test_old_segments_go_oldest_first],
     "_storage.outcomes:OutcomeFiles.sync": [test_synced_outcomes_stay],
+    "_storage.small_files:overwrite_small": [test_a_manifest_keeps_its_offset],
     "_storage.snapshot:write_snapshot": [test_a_written_snapshot_is_whole_under_its_name_and_stays],
     "_storage.snapshot:_write_records": [test_a_large_snapshot_is_synced_as_it_grows],
     "_storage.snapshot:PartialSnapshot.finish": [
