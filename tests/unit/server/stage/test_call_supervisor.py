@@ -63,6 +63,16 @@ class Photos(Machine):
             self.sizes.expire(name, 100)
         return os.getpid()
 
+    @write
+    def resize(self, name: str) -> None:
+        signal.alarm(1000)
+        self.sizes[name].clear()
+        signal.alarm(0)
+
+    @write
+    def delete(self, name: str) -> None:
+        del self.sizes[name]
+
     @read
     def show(self) -> list[tuple[str, int, bool]]:
         left = self.sizes.seconds_left
@@ -106,6 +116,18 @@ def test_a_write_that_swallows_its_interruption_is_undone_too(node):
         _, error, _ = client.ask("photos.add a", "photos.add a swallow", "photos.add a")
         assert "was interrupted after 1 s" in error
         assert client.ask("photos.show") == [["a", 2, 0]]
+
+
+def test_a_failed_write_cancels_its_own_alarm_but_not_that_of_the_program(node):
+    before = signal.setitimer(signal.ITIMER_REAL, 1000)
+    try:
+        with node.client() as client:
+            assert "missing" in client.ask("photos.delete missing")
+            assert signal.getitimer(signal.ITIMER_REAL)[0]
+            assert "missing" in client.ask("photos.resize missing")
+            assert not signal.getitimer(signal.ITIMER_REAL)[0]
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, *before)
 
 
 def test_a_node_that_cannot_interrupt_a_write_says_that_it_hangs(node):
