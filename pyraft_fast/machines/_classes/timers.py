@@ -28,8 +28,8 @@ from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._values.codecs import STORE
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.codecs import CONVERTED_CALL, STORE
+from pyraft_fast.machines._values.plain import decode, encode, plain
 from pyraft_fast.machines._values.unknown_fields import Record, UnknownFields, records_in
 from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType
 
@@ -202,9 +202,10 @@ class TimerTable(StoredDict):
         """A converter's result. Raises CommandError if its write would fail or misread it."""
         if timer.command not in self._writes:
             return timer
-        words = [*timer.arguments]
-        if forms := self._writes[timer.command].forms:  # an old enum's member counts by its name
-            words = [forms[min(at, len(forms) - 1)].plain(word) for at, word in enumerate(words)]
+        words, forms = [*timer.arguments], self._writes[timer.command].forms
+        for at, word in enumerate(words):
+            if forms and word is not None:  # an old enum's member counts by its name
+                words[at] = plain(forms[min(at, len(forms) - 1)].root.lower(word, CONVERTED_CALL))
         timer, words = replace(timer, arguments=words), decode(encode(words))
         values = self._arguments(timer.command, words) if words else []
         for word, value in zip(words, values, strict=True):

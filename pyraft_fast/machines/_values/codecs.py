@@ -71,6 +71,7 @@ class Purpose:
         self.is_answer = "answer" in rules
         self.is_shown = "shown" in rules  # to a Redis client, as pydantic writes a model
         self.is_local = "local" in rules  # to a caller in this process, who can share leaves
+        self.is_converted = "converted" in rules  # parts of the value may be data already
         self.lacks_default = self.lacks_generated = self.has_unknown = self.has_fallback = False
 
 
@@ -80,6 +81,7 @@ STORE_LIMITED: Final = Purpose("stored", "zones", "strict", "limits")
 KEY: Final = Purpose("key")
 CALL: Final = Purpose("call", "zones")
 CALL_WITH_OFFSETS: Final = Purpose("call")
+CONVERTED_CALL: Final = Purpose("call", "zones", "converted")
 ARGUMENT: Final = Purpose("call", "argument")
 TEXT: Final = Purpose("call", "argument", "text")
 # The same before the log, and inside a value that pydantic checks as a whole.

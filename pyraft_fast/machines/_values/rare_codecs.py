@@ -264,11 +264,19 @@ class Tagged(Choice):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None:
             return self.members[-1].lower(None, purpose)
+        if purpose.is_converted and type(value) is list:
+            match value:
+                case [str(name), data] if name in self._alternatives:
+                    return name, self._alternatives[name].lower(data, purpose)
         fitting = {}
-        for name, codec in self._alternatives.items():
+        # `str` comes last for other values, because trying it warns that they come back as text.
+        last = "" if isinstance(value, str) else "str"
+        for name, codec in sorted(self._alternatives.items(), key=lambda pair: pair[0] == last):
             with contextlib.suppress(TypeError, ValueError, ValidationError):
                 back = codec.lift(decode(encode(codec.lower(value, STORE))), STORE)
                 fitting[name] = type(back) is not type(value), back != value
+                if not any(fitting[name]):
+                    break
         if not fitting:
             raise TypeError(f"expected {' | '.join(self._pairs)}, got {type(value).__name__}")
         name = min(fitting, key=fitting.__getitem__)

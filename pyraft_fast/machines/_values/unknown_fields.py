@@ -17,7 +17,7 @@ Its position in a list counts for nothing. If Ann leaves, Bob must not inherit h
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import OrderedDict, defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from enum import Enum
@@ -132,7 +132,8 @@ class UnknownFields:
         self.unfetched: set[Any] = set()  # the places that the write has only assigned to
         self._by_object: dict[int, Record] = {}
         self._by_contents: dict[Any, list[Record]] = defaultdict(list)
-        self._removed: dict[Any, tuple[Any, Record]] = {}  # the last such item of each class
+        # The removed items whose unknown fields no other has got, by class and object.
+        self._removed: dict[Any, OrderedDict[int, tuple[Any, Record]]] = defaultdict(OrderedDict)
         self._places: dict[int, Any] = {}  # of the items with unknown fields that stay, by object
         self._as_fetched: list[tuple[Record, Any]] = []  # with contents that may have changed since
 
@@ -152,7 +153,7 @@ class UnknownFields:
         """`done[id] = replace(todo.pop(id), ...)` looks like a new item, so it is only logged."""
         for record in self.by_place.get(place, [])[:1]:
             if self._places.pop(id(record.value), None):
-                self._removed[record.codec.cls] = place, record
+                self._removed[record.codec.cls][id(record.value)] = place, record
 
     def _alike(self, record: Record) -> list[Record]:
         """The objects with its contents. Its original may have been changed before the copy."""
@@ -178,11 +179,13 @@ class UnknownFields:
             source = sources[id(record)] = self._by_object.get(id(record.value)) or self._source(
                 record, sources.get(id(record.parent)), before, taken, place in self.unfetched
             )
+            removed = self._removed[record.codec.cls]
             if source is None:
                 new.add(record.path)
-                if not record.path and record.codec.cls in self._removed:
-                    self._count_losses(*self._removed.pop(record.codec.cls))
+                if removed and not record.path:
+                    self._count_losses(*removed.popitem(last=False)[1])
                 continue
+            removed.pop(id(source.value), None)
             taken.add(id(source.value))
             for name, item in source.unknown.items():
                 if isinstance(record.data, list):

@@ -451,6 +451,16 @@ def test_a_changed_copy_of_a_popped_item_is_logged_for_the_field_that_it_loses(c
     assert "in m.t['a'], and has lost the field" in caplog.text
 
 
+@pytest.mark.parametrize("order", ["ab", "ba"])
+def test_the_log_names_the_popped_item_that_has_lost_a_field(caplog, order) -> None:
+    old, new, first = two_releases([("plan", str), ("cents", int)])
+    first(lambda m: m.t.update(a=new("free", 1, "ann"), b=new("paid", 2, "bob")))
+    second, changes = Bench(machine({"t": dict[str, old]}), before=first), {"a": {"cents": 9}}
+    second(lambda m: m.t.update({k: replace(m.t.pop(k), **changes.get(k, {})) for k in order}))
+    assert owners(new, second) == {"a": "", "b": "bob"}
+    assert "m.t['a']" in caplog.text and "m.t['b']" not in caplog.text
+
+
 def test_only_a_copy_gets_the_unknown_fields_of_another_item() -> None:
     old, new, first = two_releases([("plan", str)])
     first(lambda m: m.t.update(a=new("free", "ann")))

@@ -2,7 +2,7 @@
 
 import re
 from dataclasses import dataclass, make_dataclass, replace
-from datetime import datetime, time, timezone
+from datetime import date, datetime, time, timezone
 from decimal import Decimal, getcontext, localcontext
 from enum import Enum, Flag, IntEnum
 from typing import Any, NamedTuple
@@ -433,6 +433,30 @@ def test_a_converter_of_timers_passes_on_an_earlier_member_by_its_name() -> None
         cluster.upgrade(second)
         cluster.pass_time(101)
         assert cluster[second].get() == [repr(NEW.CANCELLED)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (date | datetime, date(2027, 3, 1)),
+        (str | date, date(2027, 3, 1)),
+        (Decimal | str, "20"),
+        (dict[str, Decimal | str], {"fee": Decimal(20)}),
+        (list[str] | date | str, date(2027, 3, 1)),
+    ],
+)
+def test_a_converter_of_timers_passes_on_a_union_whose_members_look_alike(caplog, kind, value):
+    def step(old: Timer) -> Timer:
+        return replace(old)
+
+    warn_as_text.cache_clear()
+    with Cluster(first := timed(kind), nodes=1) as cluster:
+        cluster[first].plan(value)
+        second = timed(kind, {"step": converts("timers")(step)}, version=2, earlier=[first])
+        cluster.upgrade(second)
+        cluster.pass_time(101)
+        assert cluster[second].get() == [repr(value)]
+    assert "comes back as text" not in caplog.text
 
 
 def test_a_converter_cannot_overlook_a_timer_that_would_be_misread() -> None:
