@@ -53,7 +53,7 @@ NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
 LONG_CALL_MS: Final = 1000  # after which another node's call is logged
 STUCK_READ_MS: Final = 3000  # less than a client waits before it tries the next node
-STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
+STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGKILL)
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
 
 
@@ -116,6 +116,8 @@ class CallSupervisor:
 
     def shutdown_asked(self) -> None:
         """A write that stops its node counts as a crash, or a timer would stop each next leader."""
+        if os.getpid() != self._pid:  # in a child, whose parent is the node
+            os._exit(1)
         if self.watchdog.command:
             self.suspects.convict(call_mark.read_mark(self._mark)[1][:2], is_endless=False)
             self.second_passed()
@@ -123,8 +125,6 @@ class CallSupervisor:
     def _signalling(self, pid: int, number: int) -> None:
         """So does a signal to its own process, or to its parent, such as a web server's master."""
         if number in STOP_SIGNALS and abs(pid) in (0, os.getpid(), os.getppid(), os.getpgrp()):
-            if os.getpid() != self._pid:  # the parent of a child is the node
-                os._exit(128 + number)
             self.shutdown_asked()
 
     # Other nodes

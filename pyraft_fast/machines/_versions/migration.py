@@ -258,9 +258,10 @@ class Migration:
         if is_table != (TABLE in self._schema[name]) or (
             is_table and loss.startswith(f"{name}.keys()")
         ):  # a converter changes only values
+            expiry = ". If its items expire, copy that too, with `seconds_left` and `expire`"
             return (
                 f"{loss}; keep {name} as it was, fill a field with another name from it in "
-                f"`migrate`, and delete the old one with drops=[{name!r}]"
+                f"`migrate`, and delete the old one with drops=[{name!r}]{expiry * is_table}"
             )
         how = f"call self.{attribute}.clear()" if is_table else f"set self.{attribute}"
         return (

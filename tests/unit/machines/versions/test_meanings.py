@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import create_model
 
-from pyraft_fast import Index, Machine, Timer, Timers, converts, read, write
+from pyraft_fast import Index, Machine, Table, Timer, Timers, converts, read, write
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._values.records import warn_as_text
@@ -233,6 +233,21 @@ def test_the_advice_for_other_keys_keeps_the_data() -> None:
     fields = {"t": dict[int, int], "by_name": dict[str, int]}
     after = release(before, fields, {"migrate": migrate}, drops=["t"]).migrate()
     assert after(lambda m: (dict(m.t), dict(m.by_name))) == ({}, {"1": 2})
+
+
+def test_the_advice_for_other_keys_keeps_the_expiry() -> None:
+    def migrate(self, version):
+        for key, value in self.t.items():
+            self.by_name[str(key)] = value
+            self.by_name.expire(str(key), self.t.seconds_left(key))
+
+    before = Bench(machine({"t": Table[int, int]})).migrate()
+    before(lambda m: (m.t.update({1: 2, 3: 4}), m.t.expire(1, 900)))
+    with pytest.raises(CommandError, match="with `seconds_left` and `expire`"):
+        release(before, {"t": Table[str, int]}).migrate()
+    fields = {"t": Table[int, int], "by_name": Table[str, int]}
+    after = release(before, fields, {"migrate": migrate}, drops=["t"]).migrate()
+    assert after(lambda m: [*map(m.by_name.seconds_left, "13")]) == [900, None]
 
 
 def test_the_advice_for_a_list_that_becomes_a_dict_keeps_the_data() -> None:

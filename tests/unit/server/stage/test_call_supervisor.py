@@ -25,6 +25,7 @@ from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually, service
 
 ANSWER = threading.Event()
+ENGINES = []
 NODE_PID = os.getpid()
 POOL = ThreadPoolExecutor(1)
 
@@ -53,6 +54,10 @@ class Photos(Machine):
             ctypes.string_at(0)
         elif how == "stop":
             os.kill(NODE_PID, signal.SIGHUP)
+        elif how == "kill":
+            os.kill(NODE_PID, signal.SIGKILL)
+        elif how == "shutdown":
+            ENGINES[-1].shutdown_asked()
         elif how == "probe":
             os.kill(NODE_PID, 0)
         elif how == "pool":
@@ -89,6 +94,7 @@ def node(tmp_path, monkeypatch):
     made.machines = Machines(made)
     made.machines.add(Photos)
     made.engine.start()
+    ENGINES[:] = [made.engine]
     eventually(lambda: made.store.level >= LEVEL_MIN)
     yield made
     ANSWER.set()
@@ -164,6 +170,14 @@ def test_a_write_that_tells_its_process_to_stop_does_so_only_once(node):
             assert client.ask("photos.show") == [["a", 2, 0]] and received == [1]
     finally:
         signal.signal(signal.SIGHUP, before)
+
+
+@pytest.mark.parametrize("how", ["kill", "shutdown"])
+def test_a_child_that_would_stop_its_node_ends_instead(node, how):
+    suspect(node, ran_ms=900)
+    with node.client() as client:
+        assert "crashed its process" in client.ask(f"photos.add a {how}")
+        assert client.ask("photos.show") == []
 
 
 def test_a_child_that_keeps_the_gil_is_ended_at_the_limit(node):
