@@ -52,6 +52,14 @@ groups:
           summary: "{{ $labels.instance }} reaches no leader"
           description: Its clients get CLUSTERDOWN. If other nodes have a leader, the network between them and this one is cut.
 
+      - alert: PyraftNodeNotReady
+        expr: pyraft_ready == 0 and pyraft_leader_known == 1 and pyraft_replaying == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready"
+          description: "`pyraft-fast status` says why, such as a disk that is stuck."
+
       - alert: PyraftMajorityAtRisk
         expr: pyraft_voters > 2 and pyraft_voters_reached <= floor(pyraft_voters / 2) + 1
         for: 1m

@@ -1,8 +1,10 @@
-"""The serving processes' reports about themselves, for choosing a leader."""
+"""Whether a node would make a good leader: its serving process' reports, and its disk."""
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
+
+STUCK_TICKS: Final = 300
 
 
 class Fitness(NamedTuple):
@@ -14,3 +16,21 @@ class Fitness(NamedTuple):
 
 
 UNREPORTED: Final = Fitness()
+
+
+class DiskProgress:
+    """Notices the voters whose logs do not grow. A node with a stuck disk still heartbeats."""
+
+    def __init__(self) -> None:
+        self.stuck: set[str] = set()
+        self._term = 0
+        self._moved: dict[str, tuple[int, int]] = {}  # the last entry on disk, and since which tick
+
+    def check(self, term: int, on_disk: dict[str, int], last: int, tick: int) -> None:
+        """The leader calls this once per heartbeat, with each voter's last entry on disk."""
+        before = self._moved if term == self._term else {}
+        self._term, self._moved = term, {nid: (index, tick) for nid, index in on_disk.items()}
+        for nid, (index, since) in before.items():
+            if on_disk.get(nid) == index < last:
+                self._moved[nid] = index, since
+        self.stuck = {nid for nid, (_, since) in self._moved.items() if tick - since >= STUCK_TICKS}

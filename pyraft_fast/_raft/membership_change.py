@@ -99,7 +99,8 @@ def _check_majority_stays(
         peer = raft.progress[nid]
         if peer.state != REPLICATE or peer.match < raft.log.commit:
             raise TryAgain(f"node {nid} has not caught up yet; nothing was changed")
-    alive = sum(1 for member in new.voters if _is_alive(raft, member))
+    answering = {member.nid for member in new.voters if _is_alive(raft, member)}
+    alive, stuck = len(answering), answering & raft.disks.stuck
     if alive <= len(new.voters) // 2:
         # A node that returns without its files should retry until the others are back, too.
         kind = TryAgain if op in ("rejoin", "observe") else MembershipError
@@ -111,6 +112,11 @@ def _check_majority_stays(
     unsure = [peer.nid for peer in peers if transfer.is_alive(raft, peer) and not peer.is_answering]
     if alive - len(unsure) <= len(new.voters) // 2:
         raise TryAgain(f"node {unsure[0]} has not answered yet; nothing was changed")
+    if len(answering.difference(stuck, unsure)) <= len(new.voters) // 2:
+        raise TryAgain(
+            f"after this change, writes would wait for node {min(stuck)}, whose log does not grow; "
+            "nothing was changed"
+        )
 
 
 def _is_alive(raft: RaftState, member: Member) -> bool:

@@ -6,7 +6,7 @@ fit for a while, has caught up with the log as it was when that time began, and 
 
 A node that refuses writes when it is elected hands over to any fit voter, even if an operator has
 chosen it. A leader that fills up later stays, because its `maxmemory` is what stops the cluster's
-data from growing.
+data from growing. A leader whose disk is stuck hands over too, if the others are a majority.
 
 Priorities never refuse a transfer. After an operator's transfer they have no effect for ten
 minutes, unless one of them changes or another node is elected.
@@ -53,8 +53,9 @@ class Placement:
     def on_heartbeat_due(self, raft: RaftState) -> None:
         """Start a transfer if one is due."""
         self._notice_changes(raft)
-        own = NOBODY if self._is_stopgap else raft.config.priority
-        is_held = raft.ticks < self._held_until_tick and not self._is_stopgap
+        is_unfit = self._is_stopgap or (raft.nid in raft.disks.stuck and _can_be_spared(raft))
+        own = NOBODY if is_unfit else raft.config.priority
+        is_held = raft.ticks < self._held_until_tick and not is_unfit
         peer = None if is_held else _preferred(raft, own)
         priority = NOBODY if peer is None else raft.settings_of(peer.nid).priority
         if priority != self._priority:
@@ -80,6 +81,12 @@ class Placement:
         if any(self._priorities.get(nid, now) != now for nid, now in priorities.items()):
             self._held_until_tick, self._wait_ticks = 0, WAIT_TICKS
         self._priorities = priorities
+
+
+def _can_be_spared(raft: RaftState) -> bool:
+    """Whether an election can do without this node's vote, which would wait for its disk."""
+    alive = {peer.nid for peer in raft.voting_peers if transfer.is_alive(raft, peer)}
+    return 2 * len(alive - raft.disks.stuck) > len(raft.log.membership.voters)
 
 
 def _preferred(raft: RaftState, own: int) -> Progress | None:

@@ -10,7 +10,7 @@ cdef long long UNCOMMITTED_ENTRIES_MAX
 
 
 cdef class RaftState(BaseState):
-    cdef public object rng
+    cdef public object rng, disks
     cdef public str vote
     cdef public LeaderLease lease
     cdef public long long election_elapsed, election_timeout, heartbeat_elapsed, transfer_elapsed

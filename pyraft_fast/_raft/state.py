@@ -13,7 +13,7 @@ from typing import Final
 from pyraft_fast._limits import UNCOMMITTED_ENTRIES_MAX
 from pyraft_fast._native._wire import HardState, Message
 from pyraft_fast._raft.base import BaseState
-from pyraft_fast._raft.fitness import Fitness
+from pyraft_fast._raft.fitness import DiskProgress, Fitness
 from pyraft_fast._raft.leases import LeaderLease
 from pyraft_fast._raft.loans import Borrower, Lender
 from pyraft_fast._raft.log import EntryLog
@@ -69,6 +69,7 @@ class RaftState(BaseState):
         self.transfer_elapsed = 0
         self.ready: dict[str, bool] = {}  # whether peers can serve clients, if they have said so
         self.fitness: dict[str, Fitness] = {}  # of this node too
+        self.disks = DiskProgress()
         first_id = rng.getrandbits(62)
         self.lender = Lender()
         self.borrower = Borrower(first_id + 1)

@@ -105,7 +105,7 @@ RELEASED: Final[list[Bug]] = [
         ("_raft.transfer:_rank", "raft.fitness.get(nid, UNREPORTED).takes_writes, ", ""),
         (
             "_raft.placement:Placement.on_heartbeat_due",
-            "NOBODY if self._is_stopgap else raft.config.priority",
+            "NOBODY if is_unfit else raft.config.priority",
             "raft.config.priority",
         ),
         seeds=4,

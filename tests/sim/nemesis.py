@@ -398,6 +398,8 @@ class Nemesis:
     def _slow_disk(self) -> bool:
         machine = self.random.choice(self.operator.machines())
         machine.disk_delay = self.random.choice([(0.0, 0.001), (0.02, 0.1), (0.1, 0.4)])
+        if machine.disk_delay[0] == 0.1 and machine.raft is not None and machine.raft.is_leader:
+            machine.disk_delay = (0.1, 6.0)  # sometimes long enough to count as stuck
         return machine.disk_delay[0] > 0.0
 
     def _short_writes(self) -> bool:

@@ -49,6 +49,7 @@ from pyraft_fast._server.process import forks, node_status, startup, usage
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
 from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.snapshots.backups import STUCK_SECONDS_MAX
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import CommandError, RaftException, StartError, TryAgain
 from pyraft_fast.future import Future
@@ -655,8 +656,12 @@ class Engine:
     def read_backup(self, name: str, offset: int) -> Future:
         """Read a piece of a backup; see `Backups.read`."""
         future = Future(("backup",))
-        self._in_loop_soon(future, lambda at: at.saving.backups.read(future, name, offset))
-        return future
+
+        def read(at: NodeService) -> None:
+            why_stuck = at.readiness.why_stuck_for(STUCK_SECONDS_MAX)
+            at.saving.backups.read(future, name, offset, why_stuck)
+
+        return self._in_loop_soon(future, read)
 
     def checkpoint(self, filename: str | None = None) -> Future:
         """Write a snapshot, and copy it to `filename` if given. The answer is the path."""

@@ -13,7 +13,7 @@ import asyncio
 from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._ipc.readiness import Candidacy, ReadinessReport
+from pyraft_fast._ipc.readiness import DISK_STUCK, Candidacy, ReadinessReport
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.shard.shard import Shard
 
@@ -90,12 +90,16 @@ class Readiness:
         return self._unanswered > STUCK_SECONDS and not self._gate.loading
 
     def _why_stuck(self) -> str:
-        """A leader may go on without its own disk, until another node stops."""
+        """A leader goes on without its own disk until it has handed over."""
         if self.is_consensus_stuck:
             return "the node's consensus process does not answer"
         if self._unsynced < STUCK_SECONDS:
             return ""
-        return f"the node's disk {'is full' if self._is_disk_full else 'does not finish a write'}"
+        return "the node's disk is full" if self._is_disk_full else DISK_STUCK
+
+    def why_stuck_for(self, seconds: int) -> str:
+        """Name the disk or the consensus process if it has been stuck for that long."""
+        return self._why_stuck() if max(self._unsynced, self._unanswered) >= seconds else ""
 
     @property
     def is_replaying(self) -> bool:

@@ -18,6 +18,7 @@ from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAga
 from pyraft_fast.future import Future
 
 IDLE_SECONDS: Final = 60.0
+STUCK_SECONDS_MAX: Final = 20  # of the node's disk, before an unfinished backup fails
 UNFINISHED: Final = -1  # reported as the size while the file is being written
 
 
@@ -72,7 +73,7 @@ class Backups:
         except OSError as error:
             backup.error = StorageError(f"cannot read {path}: {error.strerror}")
 
-    def read(self, answer: Future, name: str, offset: int) -> None:
+    def read(self, answer: Future, name: str, offset: int, why_stuck: str = "") -> None:
         """Answer with the file's size and the piece at `offset`, which is empty at the end.
 
         The size is UNFINISHED while the file is being written.
@@ -87,6 +88,8 @@ class Backups:
             )
             return
         backup.used = self._loop.time()
+        if why_stuck and backup.size == UNFINISHED:
+            backup.error = StorageError(f"{why_stuck}; take the backup from another node")
         if backup.error is not None:
             answer.set(own(backup.error))
             self._forget(name)

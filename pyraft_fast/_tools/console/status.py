@@ -11,6 +11,7 @@ from typing import Any, Final, TextIO
 from pyraft_fast._commands.admin.info import DOWN_MS
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
+from pyraft_fast._ipc.readiness import DISK_STUCK
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
@@ -144,10 +145,20 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     is_loading = {info.get("raft_replaying") for info in infos.values()} == {"1"}
     # A member that is ready may be out of our reach.
     is_loading = is_loading and all(member["state"] != "ready" for member in status["members"])
-    if is_loading or (refusing and len(refusing) == len(infos)):
+    if is_loading or (refusing and len(refusing) == len(infos)) or _needs_stuck(status, infos):
         status["health"] = "unavailable"
     elif problems and status["health"] == "healthy":
         status["health"] = "degraded"
+
+
+def _needs_stuck(status: dict[str, Any], infos: dict[str, Info]) -> bool:
+    """Whether the voters that are up lack a majority without those whose disks are stuck."""
+    stuck = [info for info in infos.values() if info.get("raft_unready") == DISK_STUCK]
+    if not stuck:
+        return False
+    voters = {*stuck[0]["raft_voters"].split(",")}
+    up = {member["id"] for member in status["members"] if member["state"] != "down"}
+    return 2 * len(voters & up - {info["raft_node_id"] for info in stuck}) <= len(voters)
 
 
 def _timer_problems(counts: Info) -> Iterator[str]:

@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast._server.shard import turn
+from pyraft_fast._tools.console.status import add_problems, summarize
+from pyraft_fast.errors import TryAgain
 from pyraft_fast.node import RaftNode
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load
@@ -107,6 +109,35 @@ def test_a_leader_whose_disk_hangs_is_not_counted_on(cluster: Cluster) -> None:
     assert leader.info["unready"] == "the node's disk does not finish a write"
     cluster.run(HEARTBEAT_SECONDS)
     assert f"not ready: {leader.nid}" in cluster.client(follower).send("raft", "shutdown").error
+
+
+def test_a_leader_whose_disk_hangs_keeps_the_voters_it_needs_and_hands_over(cluster: Cluster):
+    leader, (first, second) = cluster.leader(), cluster.followers()
+    cluster.client(leader).call("config", "set", "raft-priority", 9)
+    leader.disk_delay = (60.0, 60.0)
+    client = cluster.client(first)
+    client.call("set", "key", "value")
+    cluster.run_until(lambda: leader.raft.disks.stuck, 5)
+    with pytest.raises(TryAgain, match=f"wait for node {leader.nid}"):
+        leader.raft.propose_change("remove", second.nid, "", 0, 0)
+    cluster.run_until(lambda: first.raft.is_leader or second.raft.is_leader, 5)
+    cluster.run(4)
+    assert f"wait for node {leader.nid}" in client.send("del_node", second.nid).error
+    assert client.call("set", "key", "other") == "OK"
+
+
+def test_a_leader_whose_slow_disk_is_needed_stays_and_is_reported(cluster: Cluster) -> None:
+    leader = cluster.leader()
+    cluster.kill(cluster.follower())
+    leader.disk_delay, term = (10.0, 10.0), leader.raft.term
+    cluster.client(leader).send("set", "key", "value")
+    cluster.run(8)
+    info = cluster.client(leader).info()
+    add_problems(status := summarize(info, "", []), {"": info})
+    assert status["health"] == "unavailable"
+    leader.disk_delay = (0.001, 0.001)
+    cluster.run_until(lambda: leader.is_ready)
+    assert leader.raft.is_leader and leader.raft.term == term
 
 
 def test_a_node_whose_consensus_process_hangs_is_not_ready(cluster: Cluster) -> None:

@@ -46,6 +46,12 @@ def test_a_timer_that_keeps_failing_raises_a_warning(
     check(tmp_path, "warning", {"up": WELL, "pyraft_timers_failing": values}, alert)
 
 
+@pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
+def test_a_node_that_has_a_leader_but_is_not_ready_raises_a_warning(tmp_path: Path) -> None:
+    series = {"pyraft_ready": FALLS, "pyraft_leader_known": WELL, "pyraft_replaying": "0x20"}
+    check(tmp_path, "warning", {"up": WELL, **series}, "PyraftNodeNotReady")
+
+
 def check(
     tmp_path: Path, severity: str, series: dict[str, str], alert: str | None, job: str = "pyraft"
 ) -> None:

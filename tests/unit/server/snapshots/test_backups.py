@@ -24,9 +24,9 @@ class World:
         self.backups.begin(answer)
         return answer.value
 
-    def read(self, name: str, offset: int) -> Any:
+    def read(self, name: str, offset: int, why_stuck: str = "") -> Any:
         answer = Future(("raft.backup",))
-        self.backups.read(answer, name, offset)
+        self.backups.read(answer, name, offset, why_stuck)
         return answer.value
 
 
@@ -49,6 +49,16 @@ def test_a_backup_is_read_though_its_file_is_gone(tmp_path: Path) -> None:
     assert world.read(name, total) == [total, b""]
     assert isinstance(world.read(name, 0), CommandError)
     assert open_files() == before
+
+
+def test_only_an_unfinished_backup_fails_on_a_stuck_disk(tmp_path: Path) -> None:
+    world, path = World(), tmp_path / "snapshot"
+    path.write_bytes(b"data")
+    finished, unfinished = world.begin(), world.begin()
+    world.wanted[0].set(str(path))
+    assert world.read(finished, 0, "stuck") == [4, b"data"]
+    assert "stuck; take the backup from another node" in str(world.read(unfinished, 0, "stuck"))
+    world.backups.stop()
 
 
 def test_an_abandoned_backup_leaves_no_file_open(tmp_path: Path) -> None:
