@@ -270,7 +270,7 @@ class NodeService:
         if self.link.process is not None:
             self.readiness.status_requested()
             self.link.ask_status(self._status_received)
-        self.shard.housekeeping.second_passed()
+        self.shard.housekeeping.second_passed(self.status.get("peers", []))
         self.timers.second_passed(self.shard.role.serving and self.availability.is_current)
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)

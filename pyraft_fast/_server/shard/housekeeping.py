@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.deferred_call import DeferredCall
@@ -75,7 +75,7 @@ class Housekeeping:
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
             self.arm()
 
-    def second_passed(self) -> None:
+    def second_passed(self, peers: list[dict[str, Any]]) -> None:
         parts = self._parts
         parts.guard.tick()
         self._repair.second_passed()
@@ -85,7 +85,7 @@ class Housekeeping:
         parts.saving.check_at_bytes = 0  # the settings may have changed
         parts.versions.tick()
         parts.supervisor.second_passed()
-        self._takeover.second_passed()
+        self._takeover.second_passed(peers)
         with parts.read_queue.lock:  # it packs values
             self._host.store.databases.second_passed()
 

@@ -3,6 +3,8 @@
 A follower whose batch makes no progress for 0.3 s sends the leader a note. If 0.6 s more pass
 without a reply, it asks for the leadership. While a write is merely slow, its node's `watchdog`
 keeps sending notes, so the write is not started elsewhere and its caller does not time out.
+Timers, leader tasks and eviction need that process too. So a follower without a batch does the
+same, more slowly, once the leader no longer reports that it is ready.
 
 The next leader runs the call that was in progress in a child process (`suspects`). In case it has
 not heard of that call, nodes are more patient after a takeover, and a batch whose callers have
@@ -13,7 +15,7 @@ the patience grows with each takeover that follows another, until the write gets
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._serialization import packb
@@ -28,6 +30,7 @@ from pyraft_fast._server.writes.propose import Proposer
 PROBE_SWEEPS: Final = 6
 TAKEOVER_SWEEPS: Final = 18
 RESEND_SWEEPS: Final = 24  # without progress at a leader that replies; doubled each time
+UNREADY_SECONDS: Final = 5  # without a reply, in place of `TAKEOVER_SWEEPS` if nothing waits
 WARY_SECONDS: Final = 5  # without trouble, before the patience is back to normal
 PATIENCE_MAX: Final = 81  # times `TAKEOVER_SWEEPS`; each takeover triples it
 PROBE, ALIVE, BUSY, TAKEOVER = NOTES = [packb(["stage", 0, number]) for number in range(4)]
@@ -46,6 +49,7 @@ class Takeover:
         self._on_busy = on_busy  # another node is computing
         self._watched = (0, 0)  # the term, and the oldest pending batch
         self._silent = self._stuck = 0  # sweeps
+        self._unready_seconds = 0
         self._resend_at = RESEND_SWEEPS
         self._patience, self._calm_seconds = 1, 0
         self._asked_term = self._wary_term = 0
@@ -55,12 +59,25 @@ class Takeover:
         """Whether there has just been a takeover."""
         return self._patience > 1
 
-    def second_passed(self) -> None:
+    def second_passed(self, peers: list[dict[str, Any]]) -> None:
         """Count the seconds in which no node was busy or silent, without this one's pauses."""
+        self._watch_unready(peers)
         is_silent = self._proposer.oldest_staged and self._silent > PROBE_SWEEPS
+        is_silent = is_silent or self._unready_seconds > 1
         self._calm_seconds = 0 if is_silent else self._calm_seconds + 1
         if self._calm_seconds > WARY_SECONDS:
             self._patience = 1
+
+    def _watch_unready(self, peers: list[dict[str, Any]]) -> None:
+        role = self._roles.current
+        is_unready = any(peer["nid"] == role.leader_nid and not peer.get("ready") for peer in peers)
+        if not (is_unready and role.role == "follower" and self._availability.may_compute()):
+            self._unready_seconds = 0
+            return
+        self._unready_seconds += 1
+        self._link.send_note(role.leader_nid, PROBE)
+        if self._unready_seconds > UNREADY_SECONDS * self._patience:
+            self._take_over(role)
 
     def _grow_wary(self) -> None:
         """Several nodes may ask for the same takeover."""
@@ -84,12 +101,12 @@ class Takeover:
         if self._silent % PROBE_SWEEPS == 0:
             self._link.send_note(role.leader_nid, PROBE)
         if self._silent >= TAKEOVER_SWEEPS * self._patience:
-            self._silent = 0
-            self._grow_wary()
-            self._link.send_note("", TAKEOVER)
             self._take_over(role)
 
     def _take_over(self, role: RoleStatus) -> None:
+        self._silent = self._unready_seconds = 0
+        self._grow_wary()
+        self._link.send_note("", TAKEOVER)
         text = f"node {role.leader_nid} leads but does not run writes; asking it to hand over"
         self._host.log_warn(text)
         self._events.note(text)
@@ -104,9 +121,9 @@ class Takeover:
         elif note == TAKEOVER:
             self._grow_wary()
         elif note == BUSY:
-            self._silent = self._stuck = self._calm_seconds = 0
+            self._silent = self._stuck = self._calm_seconds = self._unready_seconds = 0
             self._proposer.restart_timeouts()
             self._on_busy()
         elif note == ALIVE and nid == self._roles.current.leader_nid:
-            self._silent = 0
+            self._silent = self._unready_seconds = 0
         return note in NOTES

@@ -77,6 +77,17 @@ def test_a_preferred_leader_that_hangs_is_replaced_until_it_recovers(
     cluster.run_until(lambda: best.raft.is_leader, SETTLE_SECONDS)
 
 
+def test_a_hung_leader_is_replaced_although_no_write_waits_for_it(cluster: Cluster) -> None:
+    """Timers, leader tasks and eviction would stand still."""
+    best, node = make_preferred_leader(cluster), cluster.follower()
+    term = best.raft.term
+    cluster.pause(best, which="serving")
+    assert_stays(cluster, best)
+    cluster.run_until(lambda: not best.raft.is_leader, 7)
+    cluster.run(20)
+    assert node.raft.leader not in ("", best.nid) and node.raft.term == term + 1
+
+
 def test_the_last_report_of_a_hung_leader_does_not_make_it_the_successor(cluster: Cluster) -> None:
     best, (node, other) = make_preferred_leader(cluster), cluster.followers()
     client = cluster.client(node)
