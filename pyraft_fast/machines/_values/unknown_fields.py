@@ -17,7 +17,7 @@ Its position in a list counts for nothing. If Ann leaves, Bob must not inherit h
 
 from __future__ import annotations
 
-from collections import OrderedDict, defaultdict
+from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from enum import Enum
@@ -136,6 +136,8 @@ class UnknownFields:
         self._removed: dict[Any, OrderedDict[int, tuple[Any, Record]]] = defaultdict(OrderedDict)
         self._places: dict[int, Any] = {}  # of the items with unknown fields that stay, by object
         self._as_fetched: list[tuple[Record, Any]] = []  # with contents that may have changed since
+        self._storing: list[Record] = []  # the objects of the value in `restore`
+        self._twins: Counter[Any] = Counter()  # the same by parent and contents, once needed
 
     def note(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
         """Remember the objects in a value that was just made from these decoded data."""
@@ -175,6 +177,7 @@ class UnknownFields:
         records, before = [*records_in(form.codec, data, value)], self.by_place.get(place, [])
         taken, new = {id(record.value) for record in records}, set()
         sources: dict[int, Record | None] = {}
+        self._storing, self._twins = records, Counter()
         for record in records:
             source = sources[id(record)] = self._by_object.get(id(record.value)) or self._source(
                 record, sources.get(id(record.parent)), before, taken, place in self.unfetched
@@ -213,7 +216,9 @@ class UnknownFields:
         free, own = [one for one in alike if id(one.value) not in taken], {*map(id, before)}
         near = [one for one in free if parent is not None and one.parent is parent]
         if near := near or [one for one in free if id(one) in own]:
-            return near[0]
+            if not self._has_lost_twin(record, near, alike):
+                return near[0]
+            free = near
         copied = next((one for one in free if one.may_be_copied_to(record)), None)
         rival = copied and next((one for one in free if one.data != copied.data), None)
         if copied is None or (rival and rival.may_be_copied_to(record)):
@@ -223,6 +228,14 @@ class UnknownFields:
             _warn_unsure(record.codec.cls.__name__, place[0])
             return None
         return copied
+
+    def _has_lost_twin(self, record: Record, near: list[Record], alike: list[Record]) -> bool:
+        """Whether one of several equal records is gone, so that their order tells nothing."""
+        if all(one.data == near[0].data for one in near):
+            return False
+        self._twins = self._twins or Counter((id(it.parent), it.contents) for it in self._storing)
+        fetched = sum(one.parent is near[0].parent for one in alike)
+        return self._twins[id(record.parent), record.contents] < fetched
 
     def _count_losses(self, place: Any, record: Record) -> None:
         for name in record.unknown:

@@ -461,6 +461,24 @@ def test_the_log_names_the_popped_item_that_has_lost_a_field(caplog, order) -> N
     assert "m.t['a']" in caplog.text and "m.t['b']" not in caplog.text
 
 
+@pytest.mark.parametrize(
+    ("known", "gone", "left"),
+    [("power", [], ["m1", "m2"]), ("power", [0], ["m2"]), (7, [], ["m1", "m2"]), (7, [0], [""])],
+)
+def test_a_copy_never_gets_the_fields_of_its_deleted_twin(caplog, known, gone, left) -> None:
+    def strike(m):
+        m.t["a"] = [line for at, line in enumerate(deepcopy(m.t["a"])) if at not in gone]
+
+    old, new, _ = two_releases([("what", type(known))])
+    first = Bench(machine({"t": dict[str, list[new]]})).migrate()
+    first(lambda m: m.t.update(a=[new(known, "m1"), new(known, "m2")]))
+    second = Bench(machine({"t": dict[str, list[old]]}), before=first)
+    second(strike)
+    third = Bench(machine({"t": dict[str, list[new]]}), before=second)
+    assert third(lambda m: [line.owner for line in m.t["a"]]) == left
+    assert ("has lost" in caplog.text) == (left == [""])
+
+
 def test_only_a_copy_gets_the_unknown_fields_of_another_item() -> None:
     old, new, first = two_releases([("plan", str)])
     first(lambda m: m.t.update(a=new("free", "ann")))
