@@ -19,7 +19,7 @@ UNREPORTED: Final = Fitness()
 
 
 class DiskProgress:
-    """Notices the voters whose logs do not grow. A node with a stuck disk still heartbeats."""
+    """Notices the members whose logs do not grow. A node with a stuck disk still heartbeats."""
 
     def __init__(self) -> None:
         self.stuck: set[str] = set()
@@ -27,7 +27,7 @@ class DiskProgress:
         self._moved: dict[str, tuple[int, int]] = {}  # the last entry on disk, and since which tick
 
     def check(self, term: int, on_disk: dict[str, int], last: int, tick: int) -> None:
-        """The leader calls this once per heartbeat, with each voter's last entry on disk."""
+        """The leader calls this once per heartbeat, with each member's last entry on disk."""
         before = self._moved if term == self._term else {}
         self._term, self._moved = term, {nid: (index, tick) for nid, index in on_disk.items()}
         for nid, (index, since) in before.items():

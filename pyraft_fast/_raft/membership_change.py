@@ -97,7 +97,7 @@ def _check_majority_stays(
     """Refuse a change that would leave the cluster without a reachable majority."""
     if op == "promote":
         peer = raft.progress[nid]
-        if peer.state != REPLICATE or peer.match < raft.log.commit:
+        if peer.state != REPLICATE or peer.next <= raft.log.commit:  # some may be on their way
             raise TryAgain(f"node {nid} has not caught up yet; nothing was changed")
     answering = {member.nid for member in new.voters if _is_alive(raft, member)}
     alive, stuck = len(answering), answering & raft.disks.stuck

@@ -86,7 +86,7 @@ class Raft(RaftState):
             if self.transferee:
                 transfer.tick(self)
             if self.is_leader and not self.heartbeat_elapsed:
-                on_disk = {peer.nid: peer.match for peer in self.voting_peers}
+                on_disk = {peer.nid: peer.match for peer in self.peers}
                 on_disk[self.nid] = self.log.stable
                 self.disks.check(self.term, on_disk, self.log.last, self.ticks)
                 membership_change.tick(self)

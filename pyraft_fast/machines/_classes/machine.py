@@ -17,12 +17,14 @@ class. That is why `node[Orders]` is typed as the class.
 
 from __future__ import annotations
 
+import inspect
 import random
 import re
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from copy import deepcopy
 from datetime import datetime, timedelta, timezone
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -79,6 +81,21 @@ class NothingYet(BaseException):
 Work = MachineTransaction  # programs could import it from here up to release 0.5
 
 
+def with_fresh_defaults(method: Callable[..., R]) -> Callable[..., R]:
+    """Give each call its own copy of a default such as `[]`, which must not outlast the command."""
+    signature = inspect.signature(method)
+    defaults = {name: one.default for name, one in signature.parameters.items()}
+    mutable = {name: value for name, value in defaults.items() if not isinstance(value, Hashable)}
+
+    def call(*args: Any, **kwargs: Any) -> R:
+        bound = signature.bind(*args, **kwargs)
+        for name in mutable.keys() - bound.arguments.keys():
+            bound.arguments[name] = deepcopy(mutable[name])
+        return method(*bound.args, **bound.kwargs)
+
+    return call if mutable else method
+
+
 class Command(Generic[M, P, R]):
     """A method that is a command of its machine."""
 
@@ -102,7 +119,12 @@ class Command(Generic[M, P, R]):
     def __get__(self, machine: M, kind: type[M]) -> Callable[P, R]: ...
 
     def __get__(self, machine: M | None, kind: type[M]) -> Any:
-        return self if machine is None else self.method.__get__(machine, kind)
+        return self if machine is None else self._inner.__get__(machine, kind)
+
+    @cached_property
+    def _inner(self) -> Any:
+        """The method, for calls through `self`."""
+        return with_fresh_defaults(self.method)
 
     def __call__(self, *args: Any, **kwargs: Any) -> NoReturn:
         kind = self.method.__qualname__.rpartition(".")[0]

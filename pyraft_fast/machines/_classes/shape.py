@@ -7,8 +7,7 @@ import re
 import threading
 import zlib
 from collections import ChainMap, Counter, defaultdict, deque
-from collections.abc import Callable, Hashable, Iterator, Mapping, MutableMapping
-from copy import deepcopy
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from functools import partial
 from itertools import pairwise
 from types import FunctionType
@@ -21,7 +20,13 @@ from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._legacy.machines.values import fingerprinted
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines._classes.machine import Command, Converter, Machine, check_names
+from pyraft_fast.machines._classes.machine import (
+    Command,
+    Converter,
+    Machine,
+    check_names,
+    with_fresh_defaults,
+)
 from pyraft_fast.machines._classes.timers import Timer, Timers, TimerTable, firing
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.attributes import ImplicitField, implicit_fields
@@ -114,21 +119,14 @@ class Method(NamedTuple):
 
     @property
     def positional(self) -> Callable[..., Any]:
-        """The function, with all parameters in the order of a command's words.
-
-        Each call gets its own copy of a default such as `[]`, which must not outlast the command.
-        """
-        function, keywords = self.function, self.keywords
+        """The function, with all parameters in the order of a command's words."""
+        function, keywords = with_fresh_defaults(self.function), self.keywords
         count = 1 + len(self.parameters) - len(keywords)
-        defaults = [one.default for one in self.signature.parameters.values()]
-        is_mutable = not all(isinstance(default, Hashable) for default in defaults)
 
         def call(*args: Any) -> Any:
-            if is_mutable:
-                args += (*deepcopy(defaults[len(args) - 1 : len(self.parameters)]),)
             return function(*args[:count], **dict(zip(keywords, args[count:], strict=False)))
 
-        return call if keywords or is_mutable else function
+        return call if keywords else function
 
     def words(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> list[Any]:
         """A call from Python as the words of a command. Raises TypeError as the method would."""

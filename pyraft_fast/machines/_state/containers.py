@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
+from copy import deepcopy
 from typing import Any
 
 from pyraft_fast._commands.state import ttl_pause
@@ -27,6 +28,8 @@ class DefaultTable(StoredDict):
         if key in self:
             return super().__getitem__(key)
         value = self.default_factory()
+        if not isinstance(self.default_factory, type):  # `lambda: EMPTY` would be shared by all
+            value = deepcopy(value)
         if self.transaction.is_write:
             self[key] = value
         return value

@@ -20,6 +20,7 @@ from tests.unit.raft.single import (
     members,
     message,
     obey,
+    propose,
     raft_of,
     tick,
 )
@@ -342,6 +343,18 @@ def test_promotion_by_hand_waits_for_the_log() -> None:
     accept(raft, "2", 1)
     with pytest.raises(TryAgain, match="caught up"):
         raft.propose_change("promote", "4", "", 0, 1000)
+
+
+def test_promotion_by_hand_does_not_wait_for_entries_that_are_on_their_way() -> None:
+    raft = lead(raft_of(membership=members(3, 1)))
+    obey(raft)
+    for nid in "234":
+        accept(raft, nid, 1)
+    index = propose(raft)
+    obey(raft)
+    accept(raft, "2", index)
+    assert raft.progress["4"].match < raft.log.commit
+    assert raft.propose_change("promote", "4", "", 0, 1000) == index + 1
 
 
 # Leaving

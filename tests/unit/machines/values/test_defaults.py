@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import dataclass, field, make_dataclass
 from enum import Enum
 from typing import Annotated, Any
@@ -262,6 +263,21 @@ def test_state_that_no_machine_claims_is_reported() -> None:
     assert "state of a machine 'm', which this program does not have" in warning
 
 
+def test_the_items_of_a_defaultdict_do_not_share_what_its_factory_returns() -> None:
+    shared = []
+
+    class Patients(Machine):
+        allergies: defaultdict[str, list[str]] = defaultdict(lambda: shared)  # noqa: RUF012
+
+        @write
+        def add(self, patient: str, allergy: str) -> list[str]:
+            self.allergies[patient].append(allergy)
+            return self.allergies[patient]
+
+    with Cluster(Patients) as cluster:
+        assert [cluster[Patients].add(*pair) for pair in ("ax", "by")] == [["x"], ["y"]]
+
+
 def test_a_mutable_default_of_a_parameter_does_not_outlast_a_command() -> None:
     class Tags(Machine):
         @write
@@ -270,6 +286,11 @@ def test_a_mutable_default_of_a_parameter_does_not_outlast_a_command() -> None:
             more.add(tag)
             return [*tags, *more]
 
+        @write
+        def add_through_self(self, tag: str):
+            return self.add(tag)
+
     with Cluster(Tags) as cluster:
+        assert [cluster[Tags].add_through_self(tag) for tag in "xy"] == [["x", "x"], ["y", "y"]]
         assert [cluster.command("tags.add", tag) for tag in "ab"] == [["a", "a"], ["b", "b"]]
         assert cluster[Tags].add("c", ["x"]) == ["x", "c", "c"]
