@@ -7,6 +7,7 @@ were accepted, every subject would seem empty.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping
 from itertools import count
 from typing import Final
@@ -121,21 +122,38 @@ class Evolution:
         fitting = [
             other
             for other, new in came.items()
-            if self._stated.get(_name(other)) != _name(other) and where + other not in self._earlier
+            if not self._is_apart(_name(other))
             and (self._fits(old, new) or (TABLE in old and _keys(old) == _keys(new)))
         ]  # fmt: skip
+        fresh = [other for other in fitting if where + other not in self._earlier]
+        if where + part in self._dropped or not fresh:
+            self.removed[where + part] = old  # a rollback goes ahead in spite of any losses
         if where + part in self._dropped or not fitting:
-            self.removed[where + part] = old
             return ""
-        other, stored = fitting[0], f'name="{_name(part)}"'
-        own = self._stated.get(_name(other), _name(other))
-        renamed, apart = (_line(own, came[other], one) for one in (stored, f'name="{own}"'))
+        other, stored = (fresh or fitting)[0], f'name="{_name(part)}"'
+        own = name = self._stated.get(_name(other), _name(other))
+        path = (where + other).removesuffix(_name(other)) + own
+        if own != _name(other) and path in self._earlier:
+            name = self._unused(path)
+        renamed, apart = (_line(own, came[other], one) for one in (stored, f'name="{name}"'))
         advice = f"declare `{renamed}`; if that is another field"
         if gone > 1 or fitting[1:]:
             advice = f"give its new name `Stored({stored})`; if {own} is a new field"
         loss = f"{where}{part} is stored, but no longer declared"
         self.losses.append(f"{loss}. {RENAMED}, {advice}, `{apart}`{KEEP}")
-        return other
+        return other if fresh else ""
+
+    def _is_apart(self, name: str) -> bool:
+        """Whether `Stored` calls a field new, by giving it its own name or that with a number.
+
+        Any other name may be a mistake, such as the name that it had between two renames.
+        """
+        own = self._stated.get(name)
+        return own is not None and bool(re.fullmatch(rf"{re.escape(own)}\d*", name))
+
+    def _unused(self, path: str) -> str:
+        """The field's name with a number, under which no removed field has left data."""
+        return _name(next(f"{path}{at}" for at in count(2) if f"{path}{at}" not in self._earlier))
 
     def bring_back(self, path: str, new: Type) -> None:
         """Check a new field against the data that a removed one has left under its name."""
@@ -145,9 +163,9 @@ class Evolution:
         trial.compare_field(path, self._earlier[path], new)
         self.removed |= trial.removed
         if trial.losses:
-            name = _name(path)
-            number = next(at for at in count(2) if f"{path}{at}" not in self._earlier)
-            line = _line(self._stated.get(name, name), new, f'name="{name}{number}"')
+            own = self._stated.get(_name(path), _name(path))
+            name = self._unused(path.removesuffix(_name(path)) + own)
+            line = _line(own, new, f'name="{name}"')
             self.losses.append(
                 f"{path} still holds the {' | '.join(self._earlier[path])} of a removed field; "
                 f"store the new one apart, with `{line}`{KEEP}"

@@ -109,6 +109,23 @@ def test_a_field_may_take_the_place_of_another_if_the_class_says_so(cluster: Clu
     assert deployed(cluster, PROGRAM) == SHOWN
 
 
+def test_a_rename_to_a_name_that_was_rolled_back_is_refused(cluster: Cluster) -> None:
+    deployed(cluster, PROGRAM.replace("    votes:", '    subject: str = ""\n    votes:'))
+    deployed(cluster, PROGRAM)
+    source = PROGRAM.replace("title", "subject")
+    fixed = source.replace("subject: str", advised(cluster, source)[0])
+    assert deployed(cluster, fixed) == SHOWN.replace("title", "subject")
+
+
+def test_the_advice_for_a_new_field_neither_loops_nor_revives_a_removed_one(cluster) -> None:
+    deployed(cluster, PROGRAM.replace("    votes:", '    author: str = "old"\n    votes:'))
+    deployed(cluster, PROGRAM)
+    source, own = PROGRAM.replace("title", "author"), 'author: Annotated[str, Stored(name="by")]'
+    line = advised(cluster, source.replace("author: str", own))[1]
+    assert "author=''" in deployed(cluster, source.replace("author: str", line))
+    assert deployed(cluster, PROGRAM) == SHOWN
+
+
 def test_the_advice_for_a_required_field_fills_old_items(cluster: Cluster) -> None:
     source = PROGRAM.replace("    votes: int = 0", "    votes: int = 0\n    channel: str")
     [line] = advised(cluster, source)
