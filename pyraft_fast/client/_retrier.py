@@ -236,6 +236,8 @@ class Retry(Future):
         if isinstance(error, TooLate) and operation.is_early(now):
             retrier.measured_until = float("-inf")  # local reads may show an old time
             error = TryAgain(str(error))
+        elif (name := operation.kind.pinned) and str(error).startswith(f"unknown command '{name}'"):
+            error = TryAgain(str(error))  # the node belongs to a worker with another release
         if not (isinstance(error, RaftException) and _is_passing(error, operation.kind)):
             self._take_traceback(self._source)
             self._end(operation, operation.explained(error))
@@ -274,9 +276,7 @@ def _is_passing(error: RaftException, kind: CommandKind) -> bool:
     """Whether the client's rules would retry after this error."""
     if type(error) is Uncertain or (isinstance(error, SURELY_NOT) and error.code in OURS):
         return True
-    return (kind.waits and isinstance(error, TooLate)) or str(error).startswith(
-        f"unknown command '{kind.pinned}'"
-    )
+    return kind.waits and isinstance(error, TooLate)
 
 
 def answer_of(reply: Any, module: str = "") -> Any:

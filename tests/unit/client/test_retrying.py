@@ -20,7 +20,14 @@ import pytest
 from pyraft_fast import Future, Machine, Node, read, write
 from pyraft_fast.client import _retrier as retrier
 from pyraft_fast.client import _timers as timers
-from pyraft_fast.errors import ClusterDown, ConfigError, TryAgain, Unavailable, Uncertain
+from pyraft_fast.errors import (
+    ClusterDown,
+    CommandError,
+    ConfigError,
+    TryAgain,
+    Unavailable,
+    Uncertain,
+)
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
 from tests.unit.client.raising import Overdrawn, Raiser
@@ -89,6 +96,19 @@ def test_a_write_whose_answers_are_lost_takes_effect_once(cluster: Cluster) -> N
     lose_answers(cluster.node, 3)
     assert cluster.node.retrying().sync[Counter].up() == 1
     assert cluster.node.retrying().sync[Counter].up() == 2
+
+
+def test_a_command_that_the_owner_of_the_node_lacks_is_tried_again(cluster: Cluster) -> None:
+    submit, errors = cluster.node.engine.submit, [CommandError("unknown command 'counter.up@1'")]
+
+    def refusing(words: Any, offset: int = 0) -> Future:
+        if not (errors and words[0] == "RAFT.ONCE"):
+            return submit(words, offset)
+        (answer := Future(words)).set(errors.pop())
+        return answer
+
+    cluster.node.engine.submit = refusing
+    assert cluster.node.retrying().sync[Counter].up() == 1 and not errors
 
 
 def test_a_repeated_write_raises_the_error_of_its_first_run(cluster: Cluster) -> None:
