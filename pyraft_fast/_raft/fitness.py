@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-STUCK_TICKS: Final = 300
+LATE_TICKS: Final = 100  # an entry that has not reached a disk by then is late
+LATE_CHECKS: Final = 3
 
 
 class Fitness(NamedTuple):
@@ -19,18 +20,21 @@ UNREPORTED: Final = Fitness()
 
 
 class DiskProgress:
-    """Notices the members whose logs do not grow. A node with a stuck disk still heartbeats."""
+    """Notices the members whose disks are stuck or very slow. Such a node still heartbeats."""
 
     def __init__(self) -> None:
         self.stuck: set[str] = set()
-        self._term = 0
-        self._moved: dict[str, tuple[int, int]] = {}  # the last entry on disk, and since which tick
+        self._term = self._tick = self._due = 0  # of the last check; `_due` was the log's end
+        self._late: dict[str, int] = {}  # checks in a row that a member has failed
 
     def check(self, term: int, on_disk: dict[str, int], last: int, tick: int) -> None:
         """The leader calls this once per heartbeat, with each member's last entry on disk."""
-        before = self._moved if term == self._term else {}
-        self._term, self._moved = term, {nid: (index, tick) for nid, index in on_disk.items()}
-        for nid, (index, since) in before.items():
-            if on_disk.get(nid) == index < last:
-                self._moved[nid] = index, since
-        self.stuck = {nid for nid, (_, since) in self._moved.items() if tick - since >= STUCK_TICKS}
+        if term != self._term:
+            self._late = {}
+        elif tick - self._tick >= LATE_TICKS:
+            behind = [nid for nid, index in on_disk.items() if index < self._due]
+            self._late = {nid: self._late.get(nid, 0) + 1 for nid in behind}
+        else:
+            return
+        self._term, self._tick, self._due = term, tick, last
+        self.stuck = {nid for nid, count in self._late.items() if count >= LATE_CHECKS}

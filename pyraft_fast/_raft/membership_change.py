@@ -114,7 +114,7 @@ def _check_majority_stays(
         raise TryAgain(f"node {unsure[0]} has not answered yet; nothing was changed")
     if len(answering.difference(stuck, unsure)) <= len(new.voters) // 2:
         raise TryAgain(
-            f"after this change, writes would wait for node {min(stuck)}, whose log does not grow; "
+            f"after this change, writes would wait for node {min(stuck)}, whose log lags behind; "
             "nothing was changed"
         )
 

@@ -40,6 +40,7 @@ class Readiness:
         self._is_disk_full = False
         self._unanswered = 0  # seconds without a status of consensus
         self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
+        self._commit = 0  # a second ago
         self._starved = 0  # seconds in which its log has lacked committed entries, and not grown
         self._disputed_seconds = 0
         self._target = 0  # the last entry known to be committed
@@ -158,12 +159,16 @@ class Readiness:
         """Take the status that consensus gives every second."""
         self._due, self._reported = self._target, None
         stable, last = status.get("stable", 0), status.get("last", 0)
-        self._unsynced = self._unsynced + 1 if self._stable == stable < last else 0
+        # A disk that is merely slow counts too, if the others go on without it.
+        is_late = self._stable == stable < last or stable < self._commit
+        eased = max(0, min(self._unsynced - 1, STUCK_SECONDS))  # one good second is not enough
+        self._unsynced = self._unsynced + 1 if is_late else eased
+        self._commit = status.get("commit", 0)
         self._starved = self._starved + 1 if self._stable == last < self._target else 0
         self._disputed_seconds = self._disputed_seconds + 1 if self._disputed() else 0
         self._stable, self._unanswered = stable, 0
         self._take(status)
-        if self._unsynced == STUCK_SECONDS and not self._is_disk_full:
+        if is_late and self._unsynced == STUCK_SECONDS and not self._is_disk_full:
             self._host.log_warn(f"{self._why_stuck()} to the log; the node is not ready meanwhile")
         if self.is_replaying and self._loop.time() - self._logged >= PROGRESS_SECONDS:
             self._logged = self._loop.time()

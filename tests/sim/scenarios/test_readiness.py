@@ -126,6 +126,21 @@ def test_a_leader_whose_disk_hangs_keeps_the_voters_it_needs_and_hands_over(clus
     assert client.call("set", "key", "other") == "OK"
 
 
+def test_a_disk_that_is_seconds_behind_the_others_is_not_counted_on(cluster: Cluster) -> None:
+    slow, client = cluster.leader(), cluster.client(cluster.follower())
+    slow.disk_delay = (1.6, 1.6)
+
+    def write_for(seconds: int) -> None:
+        for _ in range(5 * seconds):
+            client.call("incr", "n")
+            cluster.run(0.2)
+
+    write_for(4)
+    assert f"not ready: {slow.nid}" in client.send("raft", "shutdown").error
+    write_for(3)
+    assert not slow.raft.is_leader
+
+
 def test_a_leader_whose_slow_disk_is_needed_stays_and_is_reported(cluster: Cluster) -> None:
     leader = cluster.leader()
     cluster.kill(cluster.follower())
