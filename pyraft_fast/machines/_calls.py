@@ -21,7 +21,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, shape_of
 from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
-from pyraft_fast.machines._versions.lineage import classes_of
+from pyraft_fast.machines._versions.release import classes_of
 
 M = TypeVar("M", bound=Machine)
 Ask = Callable[[list[Any]], Future]  # sends the words of a command

@@ -24,8 +24,9 @@ from pyraft_fast.machines._state.attributes import reset_caches
 from pyraft_fast.machines._state.tables import StoredFields
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._versions.catalog import entry_of
-from pyraft_fast.machines._versions.lineage import Lineage, classes_of
+from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.registry import Registry
+from pyraft_fast.machines._versions.release import classes_of
 
 M = TypeVar("M", bound=Machine)
 

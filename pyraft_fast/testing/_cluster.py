@@ -35,7 +35,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask, Calls
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._versions.lineage import classes_of
+from pyraft_fast.machines._versions.release import classes_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._consensus import ENTRY_SECONDS, Group
 from pyraft_fast.testing._elsewhere import NotRun, elsewhere

@@ -27,7 +27,8 @@ from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._values.arguments import reading
 from pyraft_fast.machines._values.rare_codecs import Model
-from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
 
 VALUE_TYPES: Final = {2: Level2ValueType, 3: Level3ValueType, 4: Level4ValueType}
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pyraft_fast._commands.state.agreement import Meaning
 from pyraft_fast._legacy import rules
 from pyraft_fast.machines._classes.shape import VERSION
-from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
 
 
 class EarlierLineage(Lineage):

@@ -12,8 +12,9 @@ from pyraft_fast.machines._state.transaction import MachineTransaction, TooManyI
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.conversion import SPARE
-from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration, swap
+from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
 
 Job: TypeAlias = Generator[float, None, None]  # yields the seconds that it wants to wait

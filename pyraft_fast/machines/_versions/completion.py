@@ -18,7 +18,7 @@ from pyraft_fast.machines._values.codecs import ENCODE
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._versions.lineage import Release
+from pyraft_fast.machines._versions.release import Release
 
 PAGE_NAMES: Final = 1000  # a few milliseconds
 PAGE_BYTES: Final = 128 * KIB

@@ -39,8 +39,9 @@ from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.conversion import Converter
 from pyraft_fast.machines._versions.forked import ENDED_EARLY, ForkedJob
-from pyraft_fast.machines._versions.lineage import NEEDS_OTHER, Lineage, Release
+from pyraft_fast.machines._versions.lineage import NEEDS_OTHER, Lineage
 from pyraft_fast.machines._versions.migration import CHUNK_BYTES, ITEMS_MAX, Migration, size_of
+from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import step_words
 
 Job: TypeAlias = Generator[float, None, None]

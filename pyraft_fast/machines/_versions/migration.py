@@ -20,7 +20,8 @@ from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted, keeping_names
 from pyraft_fast.machines._versions.evolution import RENAMED
-from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import (
     TABLE,
     labels,

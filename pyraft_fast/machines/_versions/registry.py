@@ -24,8 +24,9 @@ from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.driver import MigrationDriver
-from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, Migration
+from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
 
 OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
