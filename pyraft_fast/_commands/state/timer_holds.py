@@ -6,6 +6,7 @@ classes, since a node or a tool may lack them.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 HOLDS: Final = "@timers"  # a store, whose keys are ALL and the results of `hold_name`
 ALL: Final = "*"
 TIMER_FIELDS: Final = frozenset({"command", "arguments", "due", "failures", "error"})
+SHIFT: Final = re.compile(r"-?[0-9]{1,13}")  # milliseconds
 
 
 def hold_name(field: str, key: str) -> str:
@@ -43,7 +45,8 @@ def is_timer(title: object, stored: object) -> bool:
 
 def clock_correction(clock: str, shift_ms: int) -> timedelta:
     """How far the wall clock has been moved since a timer noted its setting; see `Timer`."""
-    return timedelta(milliseconds=shift_ms - int(clock) if clock else 0)
+    is_set = SHIFT.fullmatch(clock)  # a program can store any text there
+    return timedelta(milliseconds=shift_ms - int(clock) if is_set else 0)
 
 
 def by_the_calendar(stored: bytes, shift_ms: int) -> bytes:

@@ -132,7 +132,18 @@ class TimerTable(StoredDict):
         return clock_correction(clock, self.transaction.store.shift_ms)
 
     def _due(self, timer: Timer) -> datetime:
-        return timer.due + self._correction(timer.clock)
+        """This never raises, since every node asks it of stored timers outside any write."""
+        due = timer.due if timer.due.tzinfo else timer.due.replace(tzinfo=timezone.utc)
+        try:
+            return due + self._correction(timer.clock)
+        except OverflowError:
+            return due
+
+    def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
+        """Also check the time of a timer that a write has edited."""
+        if self.overlay is not None and isinstance(value, Timer):
+            _check_due(value)
+        return super().kept(form, name, value, before)
 
     # For the machine's writes
 
@@ -200,6 +211,9 @@ class TimerTable(StoredDict):
 
     def checked(self, timer: Timer) -> Timer:
         """A converter's result. Raises CommandError if its write would fail or misread it."""
+        if not isinstance(timer, Timer):
+            raise CommandError(f"it must return a Timer, not {type(timer).__name__}")
+        _check_due(timer)
         if timer.command not in self._writes:
             return timer
         words, forms = [*timer.arguments], self._writes[timer.command].forms
@@ -355,6 +369,11 @@ class LaterCalls:
     def __del__(self) -> None:
         if not self.__is_used:
             logger.warning("no timer was set: call its write, as in timers.after(5).release(id)")
+
+
+def _check_due(timer: Timer) -> None:
+    if not isinstance(timer.due, datetime) or timer.due.utcoffset() is None:
+        raise CommandError(f"a timer's `due` needs a datetime with a time zone, not {timer.due!r}")
 
 
 def check_finished(result: object) -> None:

@@ -15,6 +15,7 @@ from pyraft_fast import Machine, Timers, read, write
 from pyraft_fast._commands.admin import timers as admin
 from pyraft_fast._server.stage.timers import BATCH_TIMERS_MAX
 from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._classes import timers
 from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench
@@ -61,6 +62,10 @@ class Desk(Machine, name="desk"):
     @write
     def cancel(self, key: str) -> bool:
         return self.timers.cancel(key)
+
+    @write
+    def postpone(self, key: str, due: datetime, clock: str = "") -> None:
+        self.timers[key].due, self.timers[key].clock = due, clock
 
     @write
     def set_broken(self, is_broken: bool) -> None:
@@ -397,3 +402,14 @@ def test_a_timer_is_never_tried_on_the_node_that_calls_it() -> None:
     table = Bench(Patient).node.worker.table
     assert table.resolve("patient.timers").idle is None
     assert table.resolve("patient.plan").idle is not None
+
+
+def test_an_edited_timer_needs_a_time_zone_and_stops_no_node(monkeypatch) -> None:
+    with Cluster(Desk) as cluster:
+        cluster[Desk].plan("bell", 100, "k")
+        with pytest.raises(CommandError, match="`due` needs a datetime with a time zone"):
+            cluster[Desk].postpone("k", datetime(2001, 3, 1))
+        monkeypatch.setattr(timers, "_check_due", lambda timer: None)  # as an earlier release
+        cluster[Desk].postpone("k", datetime(2001, 3, 1), "no number")
+        cluster.pass_time(2)
+        assert cluster[Desk].names() == ["bell"]

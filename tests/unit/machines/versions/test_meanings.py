@@ -474,6 +474,18 @@ def test_a_converter_of_timers_passes_on_a_union_whose_members_look_alike(caplog
     assert "comes back as text" not in caplog.text
 
 
+@pytest.mark.parametrize(
+    ("step", "why"),
+    [(lambda old: replace(old, due=datetime.max), "time zone"), (lambda old: None, "not NoneType")],
+)
+def test_a_converter_of_timers_must_return_one_that_can_run(step, why) -> None:
+    with Cluster(first := timed(int), nodes=1) as cluster:
+        cluster[first].plan(1)
+        body = {"step": converts("timers")(typed(step, old=Timer))}
+        with pytest.raises(CommandError, match=why):
+            cluster.upgrade(timed(int, body, version=2, earlier=[first]))
+
+
 def test_a_converter_cannot_overlook_a_timer_that_would_be_misread() -> None:
     def converted(step):
         step = converts("timers")(typed(step, old=Timer))
