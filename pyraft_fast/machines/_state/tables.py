@@ -315,13 +315,13 @@ class StoredDict(StoreView):
         """The keys that are stored under these names."""
         if self.has_texts:
             return names
-        return map(self.names.key if self.names.is_simple else self.read_key, names)
+        return map(self.read_key, names)
 
     def read_key(self, name: str) -> Any:
         """Like `key_of`, inside a command. Raises TryAgain for a key of another release."""
         try:
             return self.names.key(name)
-        except msgspec.ValidationError as error:
+        except (msgspec.ValidationError, ValueError) as error:
             transaction = self.transaction
             refusal = transaction.unreadable(transaction.command, f"a key of {self.title}", error)
             raise transaction.deferred(refusal) from None

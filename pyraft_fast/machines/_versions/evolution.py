@@ -56,7 +56,7 @@ class Evolution:
     def _compare(self, where: str, old: Type, new: Type) -> None:
         if where.endswith(KEYS):  # a key is found by its text
             added = sorted(record_fields(where, new) - record_fields(where, old))
-            self.losses += [*differences(where, old, new)] or [
+            self.losses += [*differences(where, old, new, _may_widen_keys(where, old, new))] or [
                 f"{path} is new, but keys are stored without it" for path in added
             ]
             return
@@ -179,6 +179,17 @@ class Evolution:
 
 def _name(path: str) -> str:
     return path.rpartition(".")[2]
+
+
+def _may_widen_keys(where: str, old: Type, new: Type) -> bool:
+    """Whether a table's keys keep their meaning. As `str | None`, the text "null" would be None."""
+    old, new = _unwrapped(old), _unwrapped(new)
+    came = new.keys() - old.keys()
+    if not came or re.search(r"[.[]", where.removesuffix(KEYS)):  # inside a value, keys have types
+        return True
+    if "str" in came:
+        return all(name.startswith(("'", '"', "None")) for name in old)  # as in a `Literal`
+    return not ({"str", "Any"} & old.keys() or ("Decimal" in old and "int" in came))
 
 
 def _keys(field: Type) -> Type | None:

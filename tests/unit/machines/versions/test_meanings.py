@@ -1,6 +1,7 @@
 """A stored value or a waiting timer keeps its meaning in a later release, or that is refused."""
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass, make_dataclass, replace
 from datetime import date, datetime, time, timezone
 from decimal import Decimal, getcontext, localcontext
@@ -13,7 +14,7 @@ from pydantic import create_model
 
 from pyraft_fast import Index, Machine, Table, Timer, Timers, converts, read, write
 from pyraft_fast._tools.replay.forecast import forecast
-from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.machines._values.records import warn_as_text
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
@@ -233,6 +234,39 @@ def test_the_advice_for_other_keys_keeps_the_data() -> None:
     fields = {"t": dict[int, int], "by_name": dict[str, int]}
     after = release(before, fields, {"migrate": migrate}, drops=["t"]).migrate()
     assert after(lambda m: (dict(m.t), dict(m.by_name))) == ({}, {"1": 2})
+
+
+KEYS = {
+    str: ["null", "1"], int: [1], bool: [True], float: [1.5], Decimal: [Decimal(1)],
+    int | None: [None, 1], str | None: [None, "null"], date: [date(2020, 1, 1)],
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("old", KEYS, ids=str)
+def test_widened_keys_are_refused_or_keep_their_meaning(old) -> None:
+    accepted = 0
+    for new in {old | more for more in (None, int, str, bool, tuple[int, int])}:
+        before = Bench(machine({"t": dict[old, int]})).migrate()
+        before(lambda m: m.t.update(dict.fromkeys(KEYS[old], 1)))
+        with suppress(CommandError, ConfigError):
+            after = Bench(machine({"t": dict[new, int]}), before=before).migrate()
+            assert repr(after(lambda m: [*m.t])) == repr(KEYS[old]), new
+            accepted += 1
+    assert accepted
+
+
+def test_a_key_that_an_older_release_cannot_read_is_no_value_error() -> None:
+    def next_number(m):
+        try:
+            return max(m.t) + 1
+        except ValueError:  # meant for an empty dict
+            return 1
+
+    first = Bench(machine({"t": dict[int, int]})).migrate()
+    second = Bench(machine({"t": dict[int | None, int]}), before=first).migrate()
+    second(lambda m: m.t.update({41: 0, None: 0}))
+    with pytest.raises(TryAgain, match="a key of"):
+        Bench(machine({"t": dict[int, int]}), before=second)(next_number)
 
 
 def test_the_advice_for_other_keys_keeps_the_expiry() -> None:
