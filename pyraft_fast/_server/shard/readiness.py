@@ -41,6 +41,7 @@ class Readiness:
         self._unanswered = 0  # seconds without a status of consensus
         self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
         self._commit = 0  # a second ago
+        self._writing_after = -1  # the number of writes to the log by then, if another was pending
         self._starved = 0  # seconds in which its log has lacked committed entries, and not grown
         self._disputed_seconds = 0
         self._target = 0  # the last entry known to be committed
@@ -161,6 +162,9 @@ class Readiness:
         stable, last = status.get("stable", 0), status.get("last", 0)
         # A disk that is merely slow counts too, if the others go on without it.
         is_late = self._stable == stable < last or stable < self._commit
+        writing_after = status["wal"]["groups"] if status.get("is_writing") else -1
+        is_late = is_late or self._writing_after == writing_after >= 0  # a vote is no entry
+        self._writing_after = writing_after
         eased = max(0, min(self._unsynced - 1, STUCK_SECONDS))  # one good second is not enough
         self._unsynced = self._unsynced + 1 if is_late else eased
         self._commit = status.get("commit", 0)

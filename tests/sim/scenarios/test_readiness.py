@@ -155,6 +155,14 @@ def test_a_leader_whose_slow_disk_is_needed_stays_and_is_reported(cluster: Clust
     assert leader.raft.is_leader and leader.raft.term == term
 
 
+def test_a_stuck_disk_that_holds_up_an_election_is_named(cluster: Cluster) -> None:
+    leader, node = cluster.leader(), cluster.follower()
+    node.disk_delay = (60.0, 60.0)
+    cluster.kill(leader)
+    cluster.run_until(lambda: "disk" in node.info["unready"], 10)
+    assert node.raft.log.stable == node.raft.log.last
+
+
 def test_a_node_whose_consensus_process_hangs_is_not_ready(cluster: Cluster) -> None:
     leader = cluster.leader()
     cluster.pause(leader, which="consensus")
