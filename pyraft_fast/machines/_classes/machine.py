@@ -37,6 +37,7 @@ from typing import (
     TypeVar,
     overload,
 )
+from weakref import WeakSet
 
 from pyraft_fast._limits import NAME_LENGTH_MAX
 from pyraft_fast._loggers import get_logger
@@ -183,6 +184,8 @@ def read(
 class Converter:
     """A function that turns one stored value of the previous version into one of this version."""
 
+    unclaimed: ClassVar[WeakSet[Converter]] = WeakSet()  # no class has them
+
     def __init__(self, field: str, source: str, function: Callable[..., Any]) -> None:
         self.field = field
         self.source = source
@@ -191,6 +194,20 @@ class Converter:
         hidden = sys._getframe(1).f_locals.get(name)  # in the body of the class
         if isinstance(hidden, Converter) and hidden.field != field:
             logger.warning("%s is not converted: two converters are called %s", hidden.field, name)
+        self.unclaimed.add(self)
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self.unclaimed.discard(self)
+
+
+def unclaimed_fields(kind: type) -> set[str]:
+    """The fields whose converters a decorator hides in a class, or that stand outside any class."""
+    functions = [(one.field, one.function) for one in Converter.unclaimed]
+    return {
+        field for field, function in functions
+        if inspect.isfunction(function) and function.__module__ == kind.__module__
+        and function.__qualname__.rpartition(".")[0] in ("", kind.__qualname__)
+    }  # fmt: skip
 
 
 def converts(field: str, source: str | None = None) -> Callable[[Callable[..., Any]], Converter]:

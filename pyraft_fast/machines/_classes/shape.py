@@ -401,6 +401,7 @@ def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
         if isinstance(member, staticmethod | classmethod | FunctionType):
             member = inspect.unwrap(member)  # type: ignore[arg-type]  # a decorator above ours
         if isinstance(member, Converter):
+            Converter.unclaimed.discard(member)
             yield name, member
 
 
@@ -476,7 +477,7 @@ def _check_rest(kind: type[Machine], known: set[str]) -> None:
         if not is_ours and isinstance(value, list | dict | set | bytearray):
             raise ConfigError(
                 f"{kind.__name__}.{name} would not be replicated; to make it part of the state, "
-                f"annotate it, as in {name}: {type(value).__name__}[...]"
+                f"annotate it, as in {name}: {type(value).__name__}[...]; a constant needs ClassVar"
             )
         cls = type(value)
         if not is_ours and (cls is deque or (is_record(cls) and not is_frozen(cls))):

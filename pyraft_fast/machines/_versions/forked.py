@@ -14,6 +14,7 @@ from typing import IO, Any, Final, NoReturn
 
 from pyraft_fast._fork import detach, fork
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._platform import IS_LINUX, signal_when_orphaned
 from pyraft_fast.errors import CommandError, StorageError
 
 SECONDS_MAX: Final = 3600
@@ -27,8 +28,12 @@ class ForkedJob:
     def __init__(self, function: Callable[[], Iterable[Any]], folder: str) -> None:
         self._file = tempfile.TemporaryFile(dir=folder or ".")  # noqa: SIM115 - see `close`
         parent = os.getpid()
+        # A function that keeps the GIL would also stop `_watch`.
+        end_with_parent = signal_when_orphaned(signal.SIGKILL) if IS_LINUX else None
         self._pid = fork()
         if not self._pid:
+            if end_with_parent is not None:
+                end_with_parent()
             _run(function, self._file, parent)
 
     @property

@@ -14,6 +14,7 @@ from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError, TryAgain, text_of
+from pyraft_fast.machines._classes.machine import unclaimed_fields
 from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
 from pyraft_fast.machines._classes.timers import Timer, TimerTable, check_finished, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
@@ -188,6 +189,13 @@ class Migration:
             raise CommandError(
                 f"this program lacks version {self.release.version - 1}; deploy that first, or "
                 "name the class of the stored version in earlier=[...]"
+            )
+        shape = self.release.shape
+        kept = {*map(shape.attribute, self._kept_fields())}
+        for name in sorted(unclaimed_fields(shape.kind) & kept):
+            raise CommandError(
+                f"the converter for {name} would not run: put it into the body of "
+                f"{shape.kind.__name__}, with no decorator above @converts"
             )
         for name in sorted(filter(self._holds, self._reverted() - {*self._steps, *self._drops})):
             raise CommandError(

@@ -174,6 +174,28 @@ def test_a_converter_that_hides_another_of_the_same_name_is_logged(caplog) -> No
     assert "a is not converted: two converters are called to_cents" in caplog.text
 
 
+def test_a_converter_that_a_decorator_hides_stops_the_migration() -> None:
+    def logged(function):
+        return lambda *given: function(*given)
+
+    class Euros(Machine, name="m"):
+        t: dict[str, int]
+
+        @read
+        def get(self) -> None: ...
+
+    class Hidden(Euros, name="m", version=2, earlier=[Euros]):
+        @logged
+        @converts("t")
+        def to_cents(old: int) -> int:
+            return old * 100
+
+    before = Bench(Euros).migrate()
+    before(lambda m: m.t.update(a=50))
+    with pytest.raises(CommandError, match="no decorator above @converts"):
+        Bench(Hidden, before=before).migrate()
+
+
 def test_an_async_method_under_a_decorator_does_not_count_as_done() -> None:
     async def hidden(self) -> None: ...
 
