@@ -73,10 +73,12 @@ def failure_of(
     reply, details = read_details(reply)
     message = str(reply)[len(reply.code) + 1 :]
     kind: Any = known.get(reply.code) or _find_class(reply.code, module)
-    if kind is None:
+    kinds = [] if details is None else _classes(details.classes, known, module)
+    # The module of an earlier version may declare the same code.
+    raised = (one for one in kinds if issubclass(one, RaftException) and one.code == reply.code)
+    if (kind := kind or next(raised, None)) is None:
         return ReplyError(str(reply))
     failed = FAILED.fullmatch(message) if kind is CommandError else None
-    kinds = [] if details is None else _classes(details.classes, known, module)
     if failed is not None and details is None:  # only the name of the class is known
         kinds = _classes([("builtins", failed[1])], known, module)
         error = blend(failed_as, message, kinds, [failed[2]], failed[2])

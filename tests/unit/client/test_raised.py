@@ -22,7 +22,7 @@ from pyraft_fast.client._failures import OURS, failure_of, failures_with
 from pyraft_fast.client._rules import DETAILS
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import CommandError, HandlerError, ReplyError, Unavailable
-from pyraft_fast.protocol._failures import CODE
+from pyraft_fast.protocol._failures import CODE, details_of
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
 from tests.unit.client.raising import Closed, Final, Frozen, Full, Overdrawn, Raiser, fail
@@ -216,6 +216,19 @@ def test_details_import_and_call_nothing(classes: Any) -> None:
     error = failure_of(ReplyError(f"{CODE} {json.dumps(details)}"), OURS)
     assert type(error).__name__ == "HandlerFailed" and error.wire() == details["line"]
     assert "this" not in sys.modules
+
+
+class Refused(errors.RaftException):
+    code = "TWICE"
+
+
+class RefusedEarlier(errors.RaftException):
+    code = "TWICE"
+
+
+@pytest.mark.parametrize("kind", [Refused, RefusedEarlier])
+def test_details_tell_two_classes_with_one_code_apart(kind: Any) -> None:
+    assert type(failure_of(ReplyError(details_of(kind("no"))), OURS)) is kind
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"line": 1}', "[" * 5000])
