@@ -74,7 +74,7 @@ class Announcer:
             # Once it has been an observer, a promotion stands.
             is_right = is_right or (me is not None and me.role == OBSERVER)
             # The only voter, as after `recover`, has to remain one.
-            is_right = is_right or (self._raft.is_leader and len(self._raft.membership.voters) == 1)
+            is_right = is_right or [*self._raft.membership.voters] == [me]
             if is_right and me is not None and me.addr == self._me.addr and self._raft.leader:
                 is_announced = True
             is_moved = me is None or me.addr != self._me.addr

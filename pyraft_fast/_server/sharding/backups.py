@@ -29,6 +29,11 @@ from pyraft_fast._storage.snapshot import Item, Meta, read_items, read_meta, wri
 from pyraft_fast.errors import StorageError, TryAgain
 
 
+def is_part(items: Iterable[Item]) -> bool:
+    """Whether these are the items of one group."""
+    return any(item.code == DATABASE and item.key == STORE for item in items)
+
+
 def refuse_part(path: str, items: Iterable[Item]) -> Iterator[Item]:
     """Yield a snapshot's items. Raises StorageError if it turns out to be that of one group."""
     for item in items:

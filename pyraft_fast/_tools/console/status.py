@@ -80,10 +80,12 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
         for member in status["members"]
         if member["state"] != "down" or listed.get(member["address"])  # it may be cut off
     ]
-    parts = [own, *([at for at in group["members"] if at not in group["down"]] for group in groups)]
+    parts = [own, *(group["members"] for group in groups)]
     me = info.get("raft_node_addr", str(member))
     others = [*{address for part in parts for address in part} - {me, *listed}]
     infos = listed | _raft_infos(named, others) | {me: info}
+    for group in groups:  # the other groups know only who is ready
+        group["down"] = [address for address in group["down"] if not infos[address]]
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
     given = {*map(str, named.members)}  # other members may be out of our reach
@@ -145,19 +147,19 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     is_loading = {info.get("raft_replaying") for info in infos.values()} == {"1"}
     # A member that is ready may be out of our reach.
     is_loading = is_loading and all(member["state"] != "ready" for member in status["members"])
-    if is_loading or (refusing and len(refusing) == len(infos)) or _needs_stuck(status, infos):
+    if is_loading or (refusing and len(refusing) == len(infos)) or _needs_stuck(infos):
         status["health"] = "unavailable"
     elif problems and status["health"] == "healthy":
         status["health"] = "degraded"
 
 
-def _needs_stuck(status: dict[str, Any], infos: dict[str, Info]) -> bool:
+def _needs_stuck(infos: dict[str, Info]) -> bool:
     """Whether the voters that are up lack a majority without those whose disks are stuck."""
     stuck = [info for info in infos.values() if info.get("raft_unready") == DISK_STUCK]
     if not stuck:
         return False
     voters = {*stuck[0]["raft_voters"].split(",")}
-    up = {member["id"] for member in status["members"] if member["state"] != "down"}
+    up = {peer["nid"] for peer in _listed(stuck[0], "raft_peer") if peer.get("up") == "True"}
     return 2 * len(voters & up - {info["raft_node_id"] for info in stuck}) <= len(voters)
 
 

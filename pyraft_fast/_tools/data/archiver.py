@@ -22,9 +22,11 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import header, records
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.process.startup import make_folder
+from pyraft_fast._server.sharding.backups import is_part
+from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY
 from pyraft_fast._storage.disk import FULL, failed, failing
 from pyraft_fast._storage.names import TEMPORARY
-from pyraft_fast._storage.snapshot import read_meta
+from pyraft_fast._storage.snapshot import read_items, read_meta
 from pyraft_fast._tools.data.archive import NAME, Archive, BackupFile, backup_name, entries_name
 from pyraft_fast._tools.data.download import replacing, shown, write_file
 from pyraft_fast._tools.data.inspector import Inspector
@@ -111,6 +113,7 @@ class Archiver:
         self._needed_index = 0  # a snapshot must reach this entry; 0 before the first answer
         self._first_index = 0  # after which the entries of a new archive begin
         self._barrier_index = 1  # until one reaches this entry, the newest moment is lost
+        self._has_seen_groups = False  # a restore refuses the data of just one
         self._inspector = Inspector(self._keep_up)
         self._log_bytes_left = SNAPSHOT_LOG_BYTES  # until the next snapshot
         self._snapshot_at = self._paused_until = self._poll_at = self._tidy_at = 0.0
@@ -239,6 +242,9 @@ class Archiver:
                 # A restore cannot cross a repair, and runs only one version of a program.
                 if system_commands(record, REPAIR) or system_commands(record, AGREE):
                     self._require_snapshot(last)
+                if system_commands(record, GROUPS_ENTRY):
+                    self._has_seen_groups = True
+                    self._require_snapshot(last)
             data += more
             if last >= commit:
                 break
@@ -305,6 +311,8 @@ class Archiver:
         meta = write_file(incoming, pieces())
         if f"{meta.cluster:016x}" != self.cluster:
             raise StorageError("it belongs to another cluster")
+        if self._has_seen_groups and is_part(read_items(incoming)):
+            raise StorageError("the cluster now has groups, which cannot have an archive")
         path = os.path.join(self._folder, backup_name(self.cluster, meta.index, time.time()))
         with failing("write", path):
             if meta.index < self._first_index:  # the node had not applied all that was committed

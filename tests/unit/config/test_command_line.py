@@ -228,6 +228,28 @@ def test_status_names_a_listed_node_that_does_not_answer(monkeypatch: Any, ports
     assert found["problems"] == [f"127.0.0.1:2 {status.UNANSWERED}"] * (2 in ports)
 
 
+def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any) -> None:
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        if member.port == 3:
+            raise NoAnswer
+        nid, is_stuck = member.port, member.port == 2
+        return (
+            f"raft_node_id:{nid}\nraft_ready:{int(not is_stuck)}\nraft_term:2\nraft_cluster_id:7\n"
+            f"raft_role:leader\nraft_voters:{nid}\nraft_leader_id:{nid}\nraft_leader_addr:\n"
+            f"cluster_enabled:1\nraft_unready:{status.DISK_STUCK * is_stuck}"
+        )
+
+    addresses = ["127.0.0.1:2", "127.0.0.1:3"]
+    group = {"slots": 1, "leader": addresses[0], "members": addresses, "down": addresses}
+    named = SimpleNamespace(members=[parse_address("127.0.0.1:1")])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    monkeypatch.setattr(status, "_groups", lambda *_: [group])
+    found = status.fetch(named)
+    assert (found["health"], group["down"]) == ("unavailable", ["127.0.0.1:3"])
+    assert found["problems"] == [f"127.0.0.1:2 is not ready: {status.DISK_STUCK}"]
+
+
 def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> None:
     def ask(named: Any, member: Any, *words: Any) -> str:
         is_ready, peer = member.port == 2, 3 - member.port

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader, system_command
 from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import text
@@ -22,6 +23,7 @@ from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, Batch, packb, seal
 from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog
+from pyraft_fast._server.sharding.state import ENTRY, STORE
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast._tools.data import archiver, inspector
@@ -311,6 +313,7 @@ class FakeCluster:
         self.now, self.is_down, self.path = 0.0, False, folder / "snapshot"
         self.log, self.clock_ms = EntryLog(self), EPOCH_MS + 30_000 * DAY
         self.export, self.unapplied = LogExport(self.log, lambda: self.now), 0
+        self.items: list[Any] = []
 
     def grow(self, count: int, term: int = 1) -> None:
         for _ in range(count):
@@ -327,7 +330,7 @@ class FakeCluster:
             return [os.path.getsize(self.path), text(self.path.read_bytes()[words[1] :])]
         if name == "RAFT.BACKUP":
             applied = self.log.commit - self.unapplied
-            write_snapshot(str(self.path), Meta(7, applied, 1, 0, b"", {}, 0), [])
+            write_snapshot(str(self.path), Meta(7, applied, 1, 0, b"", {}, 0), self.items)
         return self.clock_ms if name == "RAFT.CLOCK" else ""
 
 
@@ -399,6 +402,21 @@ def test_a_restart_does_not_reset_the_lag(cluster: Any, tmp_path: Path) -> None:
     os.utime(add_backup(tmp_path, 10), (0, time.time() - 500))
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
     assert 499 < time.monotonic() - follower.current_at < 600
+
+
+def test_an_archive_is_behind_while_its_cluster_has_groups(cluster: Any, tmp_path: Path) -> None:
+    said: list[str] = []
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, said.append)
+    follower.step()
+    current_at, cluster.items = follower.current_at, [(STORE, DATABASE, None, None)]
+    cluster.log.append(entry_of(entry(11, (SYSTEM_OFFSET, [ENTRY]))))
+    cluster.grow(1)
+    follower.step()
+    assert "now has groups" in said[-1] and follower.current_at == current_at
+    cluster.items = []  # as after CLUSTER UNGROUP
+    follower.step()
+    follower.step()
+    assert follower.current_at > current_at
 
 
 def test_an_archiver_takes_a_snapshot_after_a_repair(cluster: Any, tmp_path: Path) -> None:
