@@ -63,20 +63,21 @@ def failure_of(
     reply: ReplyError,
     known: Failures,
     module: str = "",
-    failed_as: type[HandlerError] = HandlerFailed,
+    is_own_program: bool = False,
 ) -> RaftException:
     """Turn an error reply into an exception. Without a class for its code it stays a ReplyError.
 
-    `module` is where the machine that replied is defined. A handler's exception is also a
-    `failed_as`.
+    `module` is where the machine that replied is defined. With `is_own_program`, the reply is for
+    another worker of the node's program, which must get what the node's own worker would.
     """
+    failed_as = HandlerError if is_own_program else HandlerFailed
     reply, details = read_details(reply)
     message = str(reply)[len(reply.code) + 1 :]
     kind: Any = known.get(reply.code) or _find_class(reply.code, module)
     kinds = [] if details is None else _classes(details.classes, known, module)
-    # The module of an earlier version may declare the same code.
-    raised = (one for one in kinds if issubclass(one, RaftException) and one.code == reply.code)
-    if (kind := kind or next(raised, None)) is None:
+    if kind is None and is_own_program:  # the module of an earlier version may have the same code
+        kind = next((one for one in kinds if getattr(one, "code", "") == reply.code), None)
+    if kind is None:
         return ReplyError(str(reply))
     failed = FAILED.fullmatch(message) if kind is CommandError else None
     if failed is not None and details is None:  # only the name of the class is known

@@ -59,7 +59,7 @@ def answer_frame(number: int, value: object) -> bytes:
 def read_answer(kind: int, data: Any) -> Any:
     """Decode an answer. An error is returned, not raised."""
     if kind == ERROR:
-        return failure_of(ReplyError(data), OURS, failed_as=HandlerError)
+        return failure_of(ReplyError(data), OURS, is_own_program=True)
     try:
         return decode_reply(data) if kind == RESP else unpack(data)
     except RaftException as error:

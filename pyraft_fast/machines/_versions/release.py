@@ -257,4 +257,5 @@ def _confusable(method: Method) -> list[str]:
 
 
 def is_timers(described: Type) -> bool:
+    """Whether a stored field is one of timers."""
     return {*TIMER_FIELDS} <= {path.rpartition(".")[2] for path in record_fields("", described)}

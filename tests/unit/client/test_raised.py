@@ -228,7 +228,8 @@ class RefusedEarlier(errors.RaftException):
 
 @pytest.mark.parametrize("kind", [Refused, RefusedEarlier])
 def test_details_tell_two_classes_with_one_code_apart(kind: Any) -> None:
-    assert type(failure_of(ReplyError(details_of(kind("no"))), OURS)) is kind
+    error = failure_of(ReplyError(details_of(kind("no"))), OURS, is_own_program=True)
+    assert isinstance(error, kind)
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"line": 1}', "[" * 5000])

@@ -76,7 +76,7 @@ class World:
     def listdir(self, folder: str) -> list[str]:
         return ["raft_1_1700_60.dat.tmp"] if self.written else []
 
-    def open(self, path: str) -> int:
+    def open(self, path: str, writable: bool = False) -> int:
         return self.written if path.endswith(".tmp") else self.newest
 
     def size(self, fd: int) -> int:

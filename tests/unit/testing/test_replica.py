@@ -63,7 +63,7 @@ def test_periodic_work_runs_once_however_much_time_passes(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     runs: list[Housekeeping] = []
-    monkeypatch.setattr(Housekeeping, "second_passed", lambda self: runs.append(self))
+    monkeypatch.setattr(Housekeeping, "second_passed", lambda self, peers: runs.append(self))
     cluster[Desk].put("a", 86_400)
     cluster.pass_time(365 * 86_400)
     assert len(runs) == 3

@@ -266,7 +266,7 @@ def test_an_unexpected_exception_in_a_built_in_command_is_an_outcome(
             patch.setattr(strings, "integer", broken)
         with started(tmp_path, log) as node, node.client() as client:
             client.ask("RAFT.UPGRADE", "INCRBY number 5")
-            node.in_loop(service(node).shard.housekeeping.second_passed)
+            node.in_loop(lambda: service(node).shard.housekeeping.second_passed([]))
     if not fails_first:
         monkeypatch.setattr(strings, "integer", broken)
     assert "has another outcome" in replay(tmp_path, log)[0]
@@ -279,7 +279,7 @@ def test_a_cluster_below_level_4_records_nothing(tmp_path: Path) -> None:
     with started(tmp_path, log) as node:
         eventually(lambda: "h" in node.data)
         assert node.store.level == 3
-        node.in_loop(service(node).shard.housekeeping.second_passed)
+        node.in_loop(lambda: service(node).shard.housekeeping.second_passed([]))
         assert service(node).shard.guard.track.sampled == Sum(0, 0)
     assert not list(tmp_path.glob("*.outcomes*"))
 
