@@ -307,7 +307,7 @@ DELEGATION: Final[list[Bug]] = [
         "uncommitted-read-index-committed",
         "a follower commits up to a read index that the leader has not committed",
         (f"{_FOLLOWING}on_read_reply", "elif message.hint:", "elif False:"),
-        seeds=40,
+        seeds=52,
     ),
     bug(
         "lease-behind-delegate",
