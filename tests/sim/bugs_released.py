@@ -126,7 +126,7 @@ RELEASED: Final[list[Bug]] = [
         "timer-crashes-for-ever",
         "a timer that has crashed its node runs unguarded on the next",
         (f"{SUPERVISOR}._id_of", "return TIMER_FOR + name, checksum", "return '', 0"),
-        seeds=8,
+        seeds=15,
     ),
     bug(
         "read-crash-travels",
