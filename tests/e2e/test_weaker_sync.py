@@ -16,10 +16,10 @@ WEAK = ("--fsync", "everysec")
 
 
 def saved(node: Node, folder: Path) -> Path:
-    """Copy a node's log. The copy is what its disk holds if nothing later is ever synced."""
+    """Copy a node's log and manifest, as its disk holds them if nothing later is ever synced."""
     copy = folder / f"disk of {node.nid}"
     copy.mkdir()
-    for path in node.folder.glob("*.log"):
+    for path in (*node.folder.glob("*.manifest"), *node.folder.glob("*.log")):  # in this order
         shutil.copy(path, copy)
     return copy
 
@@ -27,7 +27,7 @@ def saved(node: Node, folder: Path) -> Path:
 def lose_power(node: Node, disk: Path) -> None:
     if node.process is not None and node.process.poll() is None:
         node.kill()
-    for path in node.folder.glob("*.log"):
+    for path in (*node.folder.glob("*.manifest"), *node.folder.glob("*.log")):
         path.unlink()
     for path in disk.iterdir():
         shutil.copy(path, node.folder)
