@@ -29,15 +29,15 @@ from pyraft_fast._storage.snapshot import Item, Meta, read_items, read_meta, wri
 from pyraft_fast.errors import StorageError, TryAgain
 
 
-def is_part(items: Iterable[Item]) -> bool:
-    """Whether these are the items of one group."""
-    return any(item.code == DATABASE and item.key == STORE for item in items)
+def marks_part(item: Item) -> bool:
+    """Whether an item shows that its snapshot is that of one group."""
+    return item.code == DATABASE and item.key == STORE
 
 
 def refuse_part(path: str, items: Iterable[Item]) -> Iterator[Item]:
     """Yield a snapshot's items. Raises StorageError if it turns out to be that of one group."""
     for item in items:
-        if item.code == DATABASE and item.key == STORE:
+        if marks_part(item):
             raise StorageError(
                 f"{path} holds only one group of a cluster; use a file from pyraft-fast backup"
             )

@@ -22,7 +22,7 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import header, records
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.process.startup import make_folder
-from pyraft_fast._server.sharding.backups import is_part
+from pyraft_fast._server.sharding.backups import marks_part
 from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY
 from pyraft_fast._storage.disk import FULL, failed, failing
 from pyraft_fast._storage.names import TEMPORARY
@@ -311,7 +311,7 @@ class Archiver:
         meta = write_file(incoming, pieces())
         if f"{meta.cluster:016x}" != self.cluster:
             raise StorageError("it belongs to another cluster")
-        if self._has_seen_groups and is_part(read_items(incoming)):
+        if self._has_seen_groups and any(map(marks_part, read_items(incoming))):
             raise StorageError("the cluster now has groups, which cannot have an archive")
         path = os.path.join(self._folder, backup_name(self.cluster, meta.index, time.time()))
         with failing("write", path):

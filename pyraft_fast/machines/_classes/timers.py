@@ -101,6 +101,7 @@ class TimerTable(StoredDict):
     ) -> None:  # fmt: skip
         super().__init__(title, transaction, names, form)
         self._writes = {name: method for name, method in methods.items() if method.is_write}
+        self._functions = {name: method.positional for name, method in self._writes.items()}
         self._by_due: Index[Timer] = Index(title, "due").over(self)
         self._by_clock: Index[Timer] = Index(title, "clock", "due").over(self)
         self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)
@@ -265,7 +266,7 @@ class TimerTable(StoredDict):
             method = self._writes[timer.command]
             for form, at in _with_records(method, timer.arguments):
                 self.transaction.note_unknown(None, form, timer.arguments[at], arguments[at])
-            check_finished(method.positional(machine, *arguments))
+            check_finished(self._functions[timer.command](machine, *arguments))
         except Unavailable as refusal:  # the leader would take it for an outage, and try at once
             raise CommandError(str(refusal)) from refusal
         finally:

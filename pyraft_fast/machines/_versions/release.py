@@ -98,7 +98,7 @@ class Release:
         self.with_generated = [name for name, form in forms.items() if form.has_generated]
 
     def part_of(self, field: str) -> StoreView:
-        """Where a field is stored."""
+        """The store that holds a field."""
         return self.tables.get(field, self.machine._fields)
 
     def awaits_defaults(self) -> bool:
