@@ -7,7 +7,7 @@ import re
 import threading
 import zlib
 from collections import ChainMap, Counter, defaultdict, deque
-from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
 from functools import partial
 from itertools import pairwise
 from types import FunctionType
@@ -259,6 +259,11 @@ def _inspect(kind: type[Machine]) -> Shape:
         index.check(f"{kind.__name__}.{name}", tables)
     drops = [state.names.get(name, name) for name in kind.machine_drops if not state.drop(name)]
     steps = _steps(kind, state.names, drops)
+    for step, advice in _repeated_steps(kind, {*state.names, *state.names.values()}):
+        logger.warning(
+            "%s is also in the version before, so it changes the data a second time. If you have "
+            "only copied it, delete it before you deploy; otherwise %s", step, advice,
+        )  # fmt: skip
     implicit = implicit_fields(kind, {*hints, *base})
     for name, place in (*state.places.items(), *implicit.items()):
         setattr(kind, name, place)
@@ -428,25 +433,32 @@ def _steps(
             source, ValueType(old, where), member.function, is_record(hints.get("return"))
         )
         used += {field, source}
-        if any(_is_copy(member, _converters(cls)) for cls in kind.machine_earlier):
-            logger.warning(
-                "%s is also in the version before, so the data are converted twice. If you have "
-                "only copied it, delete it before you deploy; otherwise rename it", where,
-            )  # fmt: skip
     for name in used:
         if used.count(name) > 1:
             raise ConfigError(f"{kind.__name__} converts or drops {name!r} more than once")
     return steps
 
 
-def _is_copy(converter: Converter, earlier: Iterator[tuple[str, Converter]]) -> bool:
-    """Whether an earlier version has the same converter, with the same name, code and types."""
+def _repeated_steps(kind: type[Machine], fields: Collection[str]) -> Iterator[tuple[str, str]]:
+    """The steps of a migration that the version before has too, and how to keep each on purpose.
+
+    A new version often starts as a copy of the last one's file, with its migration still in it.
+    """
 
     def traits(one: Converter) -> tuple[Any, ...]:
         function = one.function
         return one.field, function.__name__, fingerprint(function), str(function.__annotations__)
 
-    return any(traits(other) == traits(converter) for _, other in earlier)
+    for earlier in (cls for cls in kind.machine_earlier if getattr(cls, "machine_version", 0) > 1):
+        before = [traits(converter) for _, converter in _converters(earlier)]
+        for name, converter in _converters(kind):
+            if traits(converter) in before:
+                yield f"{kind.__name__}.{name}", "rename it"
+        code = fingerprint(kind.migrate) if "migrate" in vars(kind) else 0
+        if code and code == fingerprint(earlier.migrate):
+            yield f"{kind.__name__}.migrate", "let it act only `if version == ...`"
+        for name in sorted({*kind.machine_drops} & {*earlier.machine_drops} & {*fields}):
+            yield f"drops=[{name!r}] of {kind.__name__}", "clear that field in `migrate`"
 
 
 def _with_names(function: Any, name: str, hint: Any, where: str) -> Any:

@@ -107,7 +107,8 @@ class Registry(MachineVersions):
         found += [
             f"{name}.{field} is no longer declared, and its data stay; to delete them, give the "
             f"class version={lineage.version + 1} and drops=[{field!r}], with the present class in "
-            f"earlier=[...] and since={lineage.version} on its commands"
+            f"earlier=[...] and since={lineage.version} on its commands. Take out any converters, "
+            "`migrate` and `drops` that it has now, or they run again"
             for name, lineage in self.lineages.items()
             for field in lineage.entry.removed
             if "." not in field and field not in lineage.newest.schema

@@ -573,9 +573,33 @@ def test_a_converter_that_was_copied_into_the_next_version_is_reported(caplog) -
         return release(before, {"t": dict[str, int]}, {"step": converts("t")(to_cents)}).migrate()
 
     second = next_of(holding(int, 5))
-    assert "converted twice" not in caplog.text
+    assert "a second time" not in caplog.text
     next_of(second)
-    assert "converted twice" in caplog.text
+    assert "step is also in the version before" in caplog.text
+
+
+def test_a_migrate_that_was_copied_into_the_next_version_is_reported(caplog) -> None:
+    def bonus(self, version):
+        self.t["bonus"] = self.t.get("bonus", 0) + 10
+
+    def guarded(self, version):
+        if version == 3:
+            bonus(self, version)
+
+    fields = {"t": dict[str, int]}
+    second = release(holding(int, 5), fields, {"migrate": bonus}).migrate()
+    release(second, fields, {"migrate": guarded})
+    assert "a second time" not in caplog.text
+    release(second, fields, {"migrate": bonus})
+    assert "migrate is also in the version before" in caplog.text
+
+
+def test_copied_drops_are_reported_if_they_empty_a_field_again(caplog) -> None:
+    second = release(holding(int, 5), {"t": dict[str, str]}, drops=["t"]).migrate()
+    release(second, {"u": dict[str, str]}, drops=["t"])
+    assert "a second time" not in caplog.text
+    release(second, {"t": dict[str, str]}, drops=["t"])
+    assert "drops=['t'] of M is also in the version before" in caplog.text
 
 
 def test_a_migrate_that_would_never_run_is_refused() -> None:
