@@ -257,6 +257,21 @@ def test_an_archive_leaves_a_node_that_has_lost_its_cluster(
     assert found(archive, "^set key value")
 
 
+def test_a_listed_node_without_a_leader_still_counts_as_another_cluster(
+    three: Ensemble, nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    stray, real, file = nodes("9").start(), three.leader(), tmp_path / "file"
+    tool("backup", real.addr, file)
+    before = file.read_bytes()
+    for node in three.nodes:
+        node.kill()
+    real.start()
+    eventually(lambda: stray.is_ready() and real.client().info("raft")["raft_cluster_id"])
+    assert "different clusters" in tool("backup", f"{stray.addr},{real.addr}", file, status=1)
+    tool("backup", stray.addr, file)
+    assert [kept.read_bytes() for kept in tmp_path.glob("file.*")] == [before]
+
+
 def test_backups_are_not_taken_from_a_listed_node_of_another_cluster(
     nodes: Callable[..., Node], tmp_path: Path
 ) -> None:

@@ -23,7 +23,7 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.sharding.backups import BackupParts
 from pyraft_fast._storage.inputs import unpacked
-from pyraft_fast._storage.snapshot import verify_snapshot
+from pyraft_fast._storage.snapshot import read_meta, verify_snapshot
 from pyraft_fast._tools.data.archive_metrics import serve_metrics
 from pyraft_fast._tools.data.archiver import Archiver, locked
 from pyraft_fast._tools.data.connection_flags import (
@@ -33,12 +33,12 @@ from pyraft_fast._tools.data.connection_flags import (
     explained,
     with_login,
 )
-from pyraft_fast._tools.data.download import shown, write_file
+from pyraft_fast._tools.data.download import replacing, shown, write_file
 from pyraft_fast._tools.data.outages import Outages
 from pyraft_fast._tools.data.survey import Survey
 from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._threads import Client
-from pyraft_fast.errors import ConfigError
+from pyraft_fast.errors import ConfigError, StorageError
 
 ROUNDS_MAX: Final = 10  # of fetching snapshots, while slots move
 PIPE: Final = "-"
@@ -104,9 +104,22 @@ def run(argv: Sequence[str], out: TextIO) -> int:
                 sys.stdout.buffer.write(piece)
             sys.stdout.buffer.flush()
         else:
-            meta = write_file(args.file, pieces)
+            with replacing(args.file, pieces) as temporary:
+                meta = verify_snapshot(temporary)
+                _keep_other_cluster(args.file, meta.cluster, progress.warn)
             progress.print_line(f"{args.file}: {shown(args.file, meta)}")
     return 0
+
+
+def _keep_other_cluster(path: str, cluster: int, warn: Callable[[str], None]) -> None:
+    """A node that has lost its folder may found an empty cluster. Its backup must replace none."""
+    try:
+        before = read_meta(path).cluster if os.path.isfile(path) else cluster
+    except StorageError:  # not a backup
+        return
+    if before != cluster:
+        os.rename(path, kept := f"{path}.{before:016x}")
+        warn(f"{path} was a backup of another cluster, and is kept as {kept}")
 
 
 def _follow(args: argparse.Namespace) -> int:

@@ -5,6 +5,8 @@ A node that has lost its files may have founded an empty cluster, which a backup
 
 from __future__ import annotations
 
+import contextlib
+import re
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
@@ -37,6 +39,14 @@ class Survey:
             return ""
         return cluster if cluster.strip("0") else ""
 
+    def _ask_info(self, node: Address) -> str:
+        """A node that has had no leader since its start answers little else than INFO."""
+        with contextlib.suppress(RaftException):
+            info = ask(self._named, node, "INFO", "raft")
+            if found := re.search(r"raft_cluster_id:(0*[1-9a-f]\w*)", str(info)):
+                return found[1]
+        return ""
+
     def steer(self, client: Client, cluster: str = "") -> bool:
         """Send a client to a node of that cluster, or of any. False if no node can be one."""
         nodes = [node for node, own in self._clusters.items() if own in ("", cluster or own)]
@@ -48,7 +58,7 @@ class Survey:
         """Raise StorageError if the nodes belong to several clusters."""
         nodes: dict[str, list[str]] = {}
         for node, cluster in self._clusters.items():
-            if cluster:
+            if cluster := cluster or self._ask_info(node):
                 nodes.setdefault(cluster, []).append(str(node))
         if len(nodes) > 1:
             raise StorageError(
