@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cache, partial
 from typing import Any, Protocol, TypeVar, cast
 
+from pyraft_fast._commands.reach import sets_alarm
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._legacy.machines.levels import EarlierLevels
@@ -68,6 +69,7 @@ class Machines:
         node.store.changes.on_replaced = self.feed.replaced
         self._executor = MachineExecutor(self._transaction, self._find_part)
         self.versions = self._executor.steps = Registry(self._transaction, self._executor)
+        self._executor.sets_alarm = cache(self._sets_alarm)
         self._parts: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by title and version
         self._others: dict[int, Any] = {}  # by the id of each machine
         self._known: dict[type[Machine], Machine] = {}
@@ -94,6 +96,13 @@ class Machines:
                         f"{kind.__name__}(Machine, name='other')"
                     )
             self._add(kind)
+
+    def _sets_alarm(self) -> bool:
+        shapes = [shape_of(cls) for kind in self._known for cls in classes_of(kind).values()]
+        return any(
+            sets_alarm([one.function for one in shape.methods.values() if one.is_write], shape.kind)
+            for shape in shapes
+        )
 
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]

@@ -179,6 +179,9 @@ class CallSupervisor:
 
     def end(self) -> None:
         report_crashes(None)
+        # An alarm that a write has left would end this node later, and then each next leader.
+        if signal.getitimer(signal.ITIMER_REAL)[0] and self._executor.sets_alarm():
+            signal.alarm(0)
         self._close_sandbox()
         self.watchdog.end()
 

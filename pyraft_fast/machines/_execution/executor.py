@@ -10,12 +10,10 @@ code, not even the machine's class.
 from __future__ import annotations
 
 import contextlib
-import signal
 from collections.abc import Callable
 from functools import partial
 from itertools import filterfalse
 from threading import get_ident
-from traceback import walk_tb
 from typing import Any, Final
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
@@ -118,10 +116,8 @@ class MachineExecutor(Executor):
         except MemoryError:
             error: Any = CommandError(f"{name} ran out of memory, and has changed nothing")
         except RaftException as raised:
-            _cancel_alarm(raised)
             error = raised
         except BaseException as raised:  # SystemExit too
-            _cancel_alarm(raised)
             error = failure(unpinned(name.lower()), raised)
         else:
             self._add(changes)
@@ -256,18 +252,6 @@ def _check_sendable(name: str, answer: Any) -> None:
         why = reply.decode(errors="replace").rpartition("cannot be sent: ")[2].strip()
         name = unpinned(name.lower())
         raise CommandError(f"{name} was undone, because its answer cannot be sent: {why}")
-
-
-def _cancel_alarm(error: BaseException) -> None:
-    """Cancel the alarm of a write that failed before it could do so itself.
-
-    It would end this process later, and then each next leader that retries the same timer.
-    """
-    if signal.getitimer(signal.ITIMER_REAL)[0] and any(
-        {"alarm", "setitimer"}.intersection(frame.f_code.co_names)
-        for frame, _ in walk_tb(error.__traceback__)
-    ):
-        signal.alarm(0)
 
 
 def _failed(error: RaftException) -> Result:

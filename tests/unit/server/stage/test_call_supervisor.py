@@ -69,12 +69,6 @@ class Photos(Machine):
         return os.getpid()
 
     @write
-    def resize(self, name: str) -> None:
-        signal.alarm(1000)
-        self.sizes[name].clear()
-        signal.alarm(0)
-
-    @write
     def delete(self, name: str) -> None:
         del self.sizes[name]
 
@@ -84,15 +78,37 @@ class Photos(Machine):
         return [(name, len(one), left(name) is not None) for name, one in self.sizes.items()]
 
 
+def limit_time() -> None:
+    signal.alarm(1000)
+
+
+class Valves(Machine):
+    opened: dict[str, int]
+
+    @write
+    def open(self, name: str) -> None:
+        limit_time()
+
+    @write
+    def close(self, name: str) -> None:
+        limit_time()
+        del self.opened[name]
+
+    @write(waits=True)
+    def take(self, name: str) -> int | None:
+        limit_time()
+        self.wait(0)
+
+
 @pytest.fixture
-def node(tmp_path, monkeypatch):
+def node(tmp_path, monkeypatch, request):
     monkeypatch.setattr(watchdog, "BUSY_SECONDS", 0.02)
     monkeypatch.setattr(watchdog, "SLOW_SECONDS", 0.1)
     monkeypatch.setattr(watchdog, "GRACE_SECONDS", 0.1)
     monkeypatch.setattr(suspects, "QUICK_LIMIT_SECONDS", 0.2)
     made = FakeNode(tmp_path, write_seconds_max=1)
     made.machines = Machines(made)
-    made.machines.add(Photos)
+    made.machines.add(getattr(request, "param", Photos))
     made.engine.start()
     ENGINES[:] = [made.engine]
     eventually(lambda: made.store.level >= LEVEL_MIN)
@@ -124,16 +140,25 @@ def test_a_write_that_swallows_its_interruption_is_undone_too(node):
         assert client.ask("photos.show") == [["a", 2, 0]]
 
 
-def test_a_failed_write_cancels_its_own_alarm_but_not_that_of_the_program(node):
+@pytest.fixture
+def alarm():
     before = signal.setitimer(signal.ITIMER_REAL, 1000)
-    try:
-        with node.client() as client:
-            assert "missing" in client.ask("photos.delete missing")
-            assert signal.getitimer(signal.ITIMER_REAL)[0]
-            assert "missing" in client.ask("photos.resize missing")
-            assert not signal.getitimer(signal.ITIMER_REAL)[0]
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, *before)
+    yield lambda: signal.getitimer(signal.ITIMER_REAL)[0]
+    signal.setitimer(signal.ITIMER_REAL, *before)
+
+
+@pytest.mark.parametrize("node", [Valves], indirect=True)
+def test_a_write_leaves_no_alarm_behind(node, alarm):
+    with node.client() as client:
+        for command in ("open", "close", "take"):
+            client.ask(f"valves.{command} a")
+            assert not node.in_loop(alarm), command
+
+
+def test_writes_that_set_no_alarm_leave_that_of_the_program_alone(node, alarm):
+    with node.client() as client:
+        client.ask("photos.add a", "photos.delete missing")
+        assert node.in_loop(alarm)
 
 
 def test_a_node_that_cannot_interrupt_a_write_says_that_it_hangs(node):
