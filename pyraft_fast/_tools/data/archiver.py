@@ -124,6 +124,9 @@ class Archiver:
         # When a restore last would have had every write. A restart must not reset the lag.
         self.current_at = time.monotonic() - _age_seconds(archive)
         self.lost_at = 0.0  # when some moments were last found to be lost, in Unix time
+        if archive.entries and not archive.backups:
+            say("warning: the archive has no snapshot, so no earlier moment can be restored")
+            self.lost_at = time.time()
 
     def run(self, move_on: Callable[[str], bool]) -> None:
         """Follow the cluster until interrupted. Raises RaftException if waiting cannot help.

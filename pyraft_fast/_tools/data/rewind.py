@@ -52,7 +52,8 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
         elif entry.head.index == last + 1:
             past.warnings.append(
                 f"the log is left out from entry {last + 1} on, because this node's files do not "
-                "say that it is committed; they do after the cluster's next write"
+                "say that it is committed; they do after the cluster's next write. If the cluster "
+                "is gone, `pyraft-fast recover` keeps those entries, which may be acknowledged"
             )
     else:
         problem = "" if last + 1 == before_index else _problem_at_end(past, last, before_index)

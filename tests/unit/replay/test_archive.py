@@ -398,6 +398,13 @@ def test_a_lost_file_is_noticed_while_the_cluster_is_down(cluster: Any, tmp_path
     assert follower.lost_at
 
 
+def test_a_snapshot_that_was_lost_between_two_starts_is_noticed(cluster, tmp_path: Path) -> None:
+    add_entries(tmp_path, 1, 5)
+    said: list[str] = []
+    assert archiver.Archiver(cluster, str(tmp_path), DAY, said.append).lost_at
+    assert "has no snapshot" in said[0]
+
+
 def test_a_restart_does_not_reset_the_lag(cluster: Any, tmp_path: Path) -> None:
     os.utime(add_backup(tmp_path, 10), (0, time.time() - 500))
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
