@@ -40,7 +40,6 @@ from typing import (
 from weakref import WeakSet
 
 from pyraft_fast._limits import NAME_LENGTH_MAX
-from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._state.assignments import assign_table
 from pyraft_fast.machines._state.attributes import assign_attribute
@@ -50,8 +49,6 @@ from pyraft_fast.machines._values.table import Table
 
 if TYPE_CHECKING:
     from pyraft_fast.machines._values.answer import Answer
-
-logger = get_logger(__name__)
 
 M = TypeVar("M", bound="Machine")
 P = ParamSpec("P")
@@ -192,8 +189,7 @@ class Converter:
         self.function: Callable[..., Any] = getattr(function, "__func__", function)
         name = getattr(self.function, "__name__", "")
         hidden = sys._getframe(1).f_locals.get(name)  # in the body of the class
-        if isinstance(hidden, Converter) and hidden.field != field:
-            logger.warning("%s is not converted: two converters are called %s", hidden.field, name)
+        self._hidden = hidden if isinstance(hidden, Converter) else None  # it stays unclaimed
         self.unclaimed.add(self)
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -201,7 +197,7 @@ class Converter:
 
 
 def unclaimed_fields(kind: type) -> set[str]:
-    """The fields whose converters a decorator hides in a class, or that stand outside any class."""
+    """The fields whose converters are hidden by a decorator or a namesake, or are in no class."""
     functions = [(one.field, one.function) for one in Converter.unclaimed]
     return {
         field for field, function in functions

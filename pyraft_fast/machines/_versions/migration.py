@@ -195,7 +195,8 @@ class Migration:
         for name in sorted(unclaimed_fields(shape.kind) & kept):
             raise CommandError(
                 f"the converter for {name} would not run: put it into the body of "
-                f"{shape.kind.__name__}, with no decorator above @converts"
+                f"{shape.kind.__name__}, with no decorator above @converts, and give it a name "
+                "that no other converter has"
             )
         for name in sorted(filter(self._holds, self._reverted() - {*self._steps, *self._drops})):
             raise CommandError(

@@ -161,8 +161,15 @@ def test_an_earlier_enum_in_a_tuple_of_another_class_counts_by_its_name() -> Non
     assert holding(new, old(OLD.CANCELLED))(lambda m: m.t["a"]) == new(NEW.CANCELLED)
 
 
-def test_a_converter_that_hides_another_of_the_same_name_is_logged(caplog) -> None:
-    class Twice(Machine, version=2):
+def test_a_converter_that_hides_another_of_the_same_name_stops_the_migration() -> None:
+    class Euros(Machine, name="m"):
+        a: dict[str, int]
+        b: dict[str, int]
+
+        @read
+        def get(self) -> None: ...
+
+    class Twice(Euros, name="m", version=2, earlier=[Euros]):
         @converts("a")
         @staticmethod
         def to_cents(old: int) -> int: ...
@@ -171,7 +178,10 @@ def test_a_converter_that_hides_another_of_the_same_name_is_logged(caplog) -> No
         @staticmethod
         def to_cents(old: int) -> int: ...  # noqa: F811
 
-    assert "a is not converted: two converters are called to_cents" in caplog.text
+    before = Bench(Euros).migrate()
+    before(lambda m: m.a.update(key=50))
+    with pytest.raises(CommandError, match=r"converter for a would not run.*no other converter"):
+        Bench(Twice, before=before).migrate()
 
 
 def test_a_converter_that_a_decorator_hides_stops_the_migration() -> None:
