@@ -466,7 +466,8 @@ class Operation:
         if self._has_doubts and not self.kind.is_read:
             never = "" if self._session is None else ", but it will not happen later"
             return Uncertain(
-                f"{what} was not answered within {seconds}: it may have happened{never} ({last})"
+                f"{what} was not answered within {seconds}: it may have happened{never} (the last "
+                f"try, at {last})"
             )
         return self._refusal(f"{what} did not happen: no member took it within {seconds} ({last})")
 

@@ -28,12 +28,18 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         if not lineage.entry.version and not lineage.version:
             changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
         removals, notes = _evolution(lineage)
+        generated = (
+            f"{lineage.name} has a new field with a generated default, so reads of old items get "
+            "TRYAGAIN until all have it; `Stored(missing=...)` avoids that"
+        )
         try:
             for words in machines.entries_at_once(lineage):
                 if words[3] == "switched":
                     store.agree(store.agreement._replace(level=level))
                     changes += _migration(lineage)
                     notes += (lineage.next or lineage.newest).unconverted()
+                elif words[3] == "fill" and generated not in notes:
+                    notes += [generated] if lineage.newest.awaits_defaults() else []
                 machines.apply(None, words)
         except CommandError as error:
             refused.append(str(error))

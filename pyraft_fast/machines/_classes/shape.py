@@ -166,7 +166,7 @@ class Shape(NamedTuple):
     timers: Mapping[str, Method]  # the hidden writes that run timers, by field
     known_codes: dict[str, tuple[int, int]]  # what `codes` has computed, by command
     stated: dict[str, str]  # the attributes of the fields that `Stored` has named
-    drops: list[str]  # whole fields; the types know the dropped fields of their records
+    drops: list[str]  # stored names of whole fields; the types know the dropped fields of records
 
     def attribute(self, field: str) -> str:
         """A field's name in the class."""
@@ -257,9 +257,9 @@ def _inspect(kind: type[Machine]) -> Shape:
     tables = {state.stated.get(name, name): forms for name, forms in state.tables.items()}
     for name, index in indexes.items():
         index.check(f"{kind.__name__}.{name}", tables)
-    drops = [state.names.get(name, name) for name in kind.machine_drops if not state.drop(name)]
+    drops = [name for name in kind.machine_drops if not state.drop(name)]
     steps = _steps(kind, state.names, drops)
-    for step, advice in _repeated_steps(kind, {*state.names, *state.names.values()}):
+    for step, advice in _repeated_steps(kind, state.names.values()):
         logger.warning(
             "%s is also in the version before, so it changes the data a second time. If you have "
             "only copied it, delete it before you deploy; otherwise %s", step, advice,

@@ -21,6 +21,7 @@ from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.release import Release, is_timers
 from pyraft_fast.machines._versions.schema import (
+    REDECLARE,
     TABLE,
     Labels,
     Schema,
@@ -303,7 +304,8 @@ class Lineage:
         for name, table in release.tables.items():
             table.retyped = {table.title} if name in retyped else set()
         if found:
-            advice = "For any other change," if "Stored(" in found[0] else "Undo the change, or"
+            is_advised = "Stored(" in found[0] or REDECLARE in found[0]
+            advice = "For any other change," if is_advised else "Undo the change, or"
             self.conflict = (
                 f"{self.name} was stored with other fields than this program's version {version} "
                 f"has: {'; '.join(found[:3])}. {advice} make it version {version + 1} with a "

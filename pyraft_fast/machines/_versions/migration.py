@@ -24,6 +24,7 @@ from pyraft_fast.machines._versions.evolution import RENAMED
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import (
+    REDECLARE,
     TABLE,
     labels,
     losses,
@@ -242,6 +243,9 @@ class Migration:
 
     def _check_drops(self) -> None:
         """Refuse to delete whole records where the class has only lost some of their fields."""
+        for stored, attribute in self.release.shape.stated.items():
+            if attribute in self._drops and attribute != stored and attribute not in self._schema:
+                raise CommandError(f"drops takes stored names, and {attribute} is {stored!r} there")
         for name in filter(self._holds, self._drops):
             old = record_fields(name, self._schema[name])
             new = record_fields(name, self.release.schema.get(name, {}))
@@ -259,7 +263,7 @@ class Migration:
             return loss.replace(RENAMED, f"{convert} {RENAMED}")
         if "Stored(missing=" in loss:
             return f"{loss}, or compute it with a @converts({attribute!r})"
-        if "Stored(" in loss:
+        if "Stored(" in loss or REDECLARE in loss:
             return loss
         if name not in self.release.schema:
             dropping = f"delete all of it with drops=[{name!r}]"

@@ -32,6 +32,7 @@ Labels = dict[str, dict[str, str]]
 KEY_FIELDS: Final = "the list of fields"
 FIELD: Final = "the field "  # starts the label of a field in an argument
 TABLE: Final = "table"
+REDECLARE: Final = "declare that member again, and put the new ones after it"
 OPTIONAL: Final = "?"  # ends the name of a field that has a default
 
 
@@ -189,7 +190,8 @@ def withdrawn(old: list[Labels], new: Labels) -> Labels:
 def reuses(where: str, lost: Labels, new: Labels) -> list[str]:
     """The numbers of withdrawn members that would stand for others."""
     return [
-        f"{where}{path} may hold {name} as {stored}, from a release that was rolled back"
+        f"{where}{path} may hold {name} as {stored}, from a release that was rolled back; "
+        f"{REDECLARE}"
         for path, names in lost.items()
         for name, stored in names.items()
         if stored in new.get(path, {}).values() and new[path].get(name) != stored

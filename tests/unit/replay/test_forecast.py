@@ -1,6 +1,8 @@
 """`versions --program` names the changes that a release would make to the data."""
 
+from dataclasses import field
 from enum import Enum
+from uuid import UUID, uuid4
 
 from pyraft_fast._tools.replay.forecast import forecast
 from tests.unit.machines.bench import Bench, machine
@@ -21,3 +23,13 @@ def test_a_member_that_gets_another_name_is_listed() -> None:
     bench = Bench(machine({"t": dict[str, new]}), before=holding(old, old.CANCELED))
     changes = forecast(bench.store, bench.versions, {})["changes"]
     assert "renames CANCELED to ARRIVED in m.t" in changes
+
+
+def test_a_generated_default_that_holds_up_reads_is_announced() -> None:
+    def warnings(default):
+        old, new = account(), account(("id", UUID | None, default))
+        bench = Bench(machine({"t": dict[str, new]}), before=holding(old, old(1)))
+        return "".join(forecast(bench.store, bench.versions, {})["warnings"])
+
+    assert warnings(field(default_factory=uuid4)).count("TRYAGAIN") == 1
+    assert "TRYAGAIN" not in warnings(None)

@@ -249,7 +249,7 @@ def test_the_number_of_a_member_that_was_rolled_back_is_not_reused() -> None:
     second = deployed(OLD, holding(FIRST, FIRST.BOOKED))
     second(lambda m: m.t.update(a=OLD.CANCELLED))
     first = deployed(FIRST, second)
-    with pytest.raises(CommandError, match="may hold CANCELLED as 2"):
+    with pytest.raises(CommandError, match=r"may hold CANCELLED as 2.*declare that member again"):
         deployed(NEW, first)
     advised = Enum("Advised", "BOOKED CANCELLED PAID")
     assert deployed(advised, first)(lambda m: m.t["a"]) is advised.CANCELLED

@@ -1,11 +1,11 @@
 """The data of a field that a rollback has left behind keep their meaning in later releases."""
 
 from enum import Enum
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
 
-from pyraft_fast import Timers, converts, write
+from pyraft_fast import Stored, Timers, converts, write
 from pyraft_fast.errors import CommandError
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account
@@ -60,6 +60,23 @@ def test_a_migration_must_declare_convert_or_drop_them(first: Bench) -> None:
     assert migrated(first, BOTH, to_cents("invoices"))(lambda m: m.invoices.copy()) == {"new": 800}
     dropped = migrated(first, KEPT, drops=["invoices"])
     assert deployed(dropped, BOTH, version=2)(lambda m: m.invoices.copy()) == {}
+
+
+def test_dropping_them_spares_a_new_field_with_their_name(first: Bench) -> None:
+    apart = {**KEPT, "invoices": Annotated[dict[str, str], Stored(name="invoices2")]}
+    second = deployed(first, apart)
+    second(lambda m: m.invoices.update(live="paid"))
+    assert "drops=['invoices']" in second.versions.warnings()[0]
+    third = migrated(second, apart, drops=["invoices"])
+    assert third(lambda m: m.invoices.copy()) == {"live": "paid"}
+    assert third.versions.warnings() == []
+
+
+def test_drops_refuses_the_attribute_of_a_renamed_field(first: Bench) -> None:
+    renamed = {"paid": Annotated[dict[str, int], Stored(name="bills")]}
+    with pytest.raises(CommandError, match="paid is 'bills' there"):
+        migrated(first, renamed, drops=["paid", "invoices"])
+    assert migrated(first, renamed, drops=["bills", "invoices"])(lambda m: len(m.paid)) == 0
 
 
 def test_they_can_be_moved_and_nothing_is_said_to_stay(first: Bench) -> None:
