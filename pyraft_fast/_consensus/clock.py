@@ -25,6 +25,7 @@ class TimeSource(Protocol):
     """The source of the latest cluster time seen, which is the Raft core."""
 
     clock_ms: int
+    estimate_ms: int
     is_leader: bool
 
 
@@ -59,6 +60,8 @@ class ClusterClock:
         is_told = not self.is_sure and seen_ms != self._seen_ms and not self._source.is_leader
         if seen_ms > now or is_told:
             now = seen_ms
+        if not self.is_sure and self._source.is_leader:  # a voter may know how long it was down
+            now = max(now, self._source.estimate_ms)
         self._seen_ms = seen_ms
         self.steady_ms, self._now_ms = steady, now
         return self._system.wall_ms() if self.follows_wall else now

@@ -29,6 +29,7 @@ class BaseState:
         self.is_leader = self.is_removed = False
         self.leader = ""
         self.clock_ms = max(clock_ms, log.newest_time_ms())
+        self.estimate_ms = 0  # of the cluster time, by the last tick and the votes since
         self.ticks = 0
         self.steady_ms = 0
         self.is_voter = False

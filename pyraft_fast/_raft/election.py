@@ -192,6 +192,7 @@ def on_vote(raft: RaftState, message: Message) -> None:
             raft.set_vote(raft.term, message.sender)
         raft.restart_election_timer()
         answer = _answer(raft, message, MessageKind.VOTE_REPLY, raft.term, True)
+        answer.hint = raft.estimate_ms
         raft.send_after_sync.append(answer)
     else:
         raft.send_now.append(_answer(raft, message, MessageKind.VOTE_REPLY, raft.term, False))
@@ -212,6 +213,7 @@ def on_prevote_reply(raft: RaftState, message: Message) -> None:
 def on_vote_reply(raft: RaftState, message: Message) -> None:
     """Count a vote, and become the leader if a majority is in favour."""
     _count(raft, message)
+    raft.estimate_ms = max(raft.estimate_ms, message.hint)
     verdict = _count_votes(raft)
     if verdict == _WON:
         _become_leader(raft)

@@ -18,7 +18,7 @@ from the connection, never from the message's bytes. Fields not listed here are 
     PREVOTE_REPLY    flag: granted, in which case term is the requested one
     VOTE             index, log_term: the sender's last entry; flag: part of a transfer,
                      in which case context is that of the TIMEOUT_NOW
-    VOTE_REPLY       flag: granted
+    VOTE_REPLY       flag: granted; if so, hint: the voter's estimate of the cluster time
     READ             context: the sender's id for a bundle of reads; flag: a lease is enough
     READ_REPLY       flag: granted; index: apply up to here before reading; context: echoed;
                      hint: 1 if that index may not be committed yet

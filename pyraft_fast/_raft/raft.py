@@ -94,6 +94,7 @@ class Raft(RaftState):
             if self.lender.loans:
                 replication.expire_loans(self)
         elif not self.is_removed:
+            self.estimate_ms = now_ms
             election.tick(self)
 
     def rest_ticks(self) -> int:

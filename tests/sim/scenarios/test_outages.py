@@ -143,3 +143,24 @@ def test_downtime_counts_after_machines_have_booted_one_by_one(
     cluster.start(late)
     cluster.wait_ready(early, late)
     assert cluster.client(late).call("get", "key") is None
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_downtime_counts_if_only_the_next_leader_has_rebooted(
+    cluster: Cluster, is_restarted: bool
+) -> None:
+    leader, (voter, other) = cluster.leader(), cluster.followers()
+    cluster.client().call("set", "key", "value", "ex", 15)
+    cluster.run(1)
+    cluster.kill(voter)
+    cluster.client(leader).call("set", "other", "value")  # so that it must lead again
+    leader.lose_power()
+    cluster.kill(other)
+    if not is_restarted:
+        cluster.start(voter)
+    cluster.run(20)
+    for node in (voter, leader) if is_restarted else (leader,):
+        cluster.start(node)
+    cluster.wait_ready(voter, leader)
+    assert cluster.client(leader).call("get", "key") is None
+    assert abs(int(cluster.client(leader).info()["raft_clock_off_ms"])) < 1000

@@ -23,7 +23,7 @@ class Machine:
         )
 
     def start(self, told_ms: int, cluster: int = 7) -> tuple[ClusterClock, Any]:
-        told = SimpleNamespace(clock_ms=told_ms, is_leader=False)
+        told = SimpleNamespace(clock_ms=told_ms, estimate_ms=0, is_leader=False)
         return ClusterClock(told, str(self.folder), "1", cluster, self.system), told
 
     def pass_ms(self, ms: int) -> None:
