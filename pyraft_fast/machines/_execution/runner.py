@@ -169,6 +169,7 @@ class CommandRun:
         for _, space, name, value in self.bindings:
             if (space[name] if name in space else MISSING) is not value:  # noqa: SIM401  # faster
                 refuse_rebound(self.bindings, self.name)
+                break
 
     def dry_run(self, words: Any) -> Any:
         """The answer of a write that stores nothing, or NotImplemented.

@@ -11,7 +11,7 @@ import functools
 import inspect
 from collections.abc import Iterator
 from types import CodeType, FunctionType
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import CommandError, ConfigError
@@ -139,25 +139,36 @@ def bindings_of(machine: Any) -> list[tuple[Any, Any, str, Any]]:
     kind = type(machine)
     names = [name for name, value in vars(kind).items() if type(value) is Field]
     names += [name for name, value in vars(machine).items() if isinstance(value, StoredDict)]
-    return [
-        (owner, vars(owner), name, vars(owner).get(name, MISSING))
-        for owner in (machine, kind)
-        for name in names
-    ]
+    places = [(owner, name) for owner in (machine, kind) for name in names]
+    places += [(kind, name) for name, value in vars(kind).items() if type(value) is ImplicitField]
+    return [(owner, vars(owner), name, vars(owner).get(name, MISSING)) for owner, name in places]
 
 
-def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> NoReturn:
-    """Put the fields back, or later writes would change objects that are not stored."""
-    for owner, space, name, value in bindings:
-        if space.get(name, MISSING) is not value:
-            rebound = name
-            if not isinstance(owner, type):
-                _restore(space, name, value)
-            elif value is MISSING:
-                delattr(owner, name)
-            else:
-                setattr(owner, name, value)
-    raise CommandError(
-        f"{command} was undone, because {rebound} was set through the class or `__dict__`, which "
-        f"is not replicated: write self.{rebound} = ..."
-    )
+def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> None:
+    """Put the fields back, or later writes would change objects that are not stored.
+
+    An attribute without an annotation only gets a warning, since it may be a local counter.
+    """
+    rebound = ""
+    for at, (owner, space, name, value) in reversed([*enumerate(bindings)]):
+        if space.get(name, MISSING) is value:
+            continue
+        if type(value) is ImplicitField:
+            del bindings[at]
+            logger.warning(
+                "%s sets %s through the class, which is not replicated; if it is state, write "
+                "self.%s = ...", command, name, name,
+            )  # fmt: skip
+            continue
+        rebound = name
+        if not isinstance(owner, type):
+            _restore(space, name, value)
+        elif value is MISSING:
+            delattr(owner, name)
+        else:
+            setattr(owner, name, value)
+    if rebound:
+        raise CommandError(
+            f"{command} was undone, because {rebound} was set through the class or `__dict__`, "
+            f"which is not replicated: write self.{rebound} = ..."
+        )

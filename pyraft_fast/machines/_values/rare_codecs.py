@@ -225,8 +225,10 @@ class Model(PydanticCodec):
             made.model_fields_set.update(own.get(name, name) for name in given)
         if self.cls.__pydantic_post_init__:  # it sets private attributes, which are not stored
             derived = made.model_copy(deep=True)
-            with contextlib.suppress(Exception):  # it checks new values, not stored ones
+            try:
                 derived.model_post_init(None)
+            except Exception as error:  # it checks new values, not stored ones
+                records.warn_underived(self.cls, error)
             object.__setattr__(made, "__pydantic_private__", derived.__pydantic_private__)
         return made
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import builtins
-import contextlib
 import copy
 import dataclasses
 import dis
@@ -43,6 +42,7 @@ CONSTANT_FACTORIES: Final = (
     Counter, defaultdict,
 )  # fmt: skip
 _WARNED: Final[WeakSet[Any]] = WeakSet()
+_UNDERIVED: Final[WeakSet[Any]] = WeakSet()
 logger = get_logger(__name__)
 
 
@@ -245,6 +245,16 @@ def warn_undeclared(cls: Any, names: set[Any]) -> None:
         logger.warning("%s does not declare %.100r, so that is not stored", cls.__name__, name)
 
 
+def warn_underived(cls: Any, error: Exception) -> None:
+    """The record is served all the same, since nobody could repair one that cannot be loaded."""
+    if cls not in _UNDERIVED:
+        _UNDERIVED.add(cls)
+        logger.warning(
+            "the post-init hook of %s raised %.200r for a stored value, which lacks the attributes "
+            "that it sets after that: set them first, or make them properties", cls.__name__, error,
+        )  # fmt: skip
+
+
 @cache
 def warn_as_text(kind: str) -> None:
     """This is not refused, because programs may rely on a `str` field to spell out a UUID."""
@@ -302,8 +312,10 @@ def may_assign(cls: Any, hook: Any, fields: set[str]) -> bool:
 def _rebuild_derived(cls: Any, derive: Any, fields: dict[str, Any]) -> Any:
     """Attributes that are not fields are not stored. The hook derives them from a copy."""
     made = new_object(cls, copy.deepcopy(fields))
-    with contextlib.suppress(Exception):  # it checks new values, not stored ones
+    try:
         derive(made)
+    except Exception as error:  # it checks new values, not stored ones
+        warn_underived(cls, error)
     for name, value in fields.items():
         object.__setattr__(made, name, value)
     return made

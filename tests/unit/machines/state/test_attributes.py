@@ -230,3 +230,17 @@ def test_a_machine_cannot_be_copied_or_set_up_in_init() -> None:
         Bench(Tickets)(copy.copy)
     with pytest.raises(ConfigError, match="give the fields their defaults"):
         Bench(machine({"n": int}, {"__init__": lambda self: setattr(self, "n", 1)}))
+
+
+def test_a_counter_that_is_set_through_the_class_is_logged(caplog) -> None:
+    class Ferry(Machine):
+        issued = 0
+
+        @write
+        def book(self) -> int:
+            Ferry.issued += 1
+            return self.issued
+
+    with Cluster(Ferry, nodes=1) as cluster:
+        assert [cluster[Ferry].book() for _ in range(2)] == [1, 2]
+    assert caplog.text.count("sets issued through the class") == 1

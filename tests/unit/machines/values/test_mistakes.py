@@ -153,6 +153,25 @@ def test_a_stored_struct_stays_readable_when_its_check_stops_holding(frozen) -> 
     assert run(lambda m: m.t.pop(1).day) == 1
 
 
+def test_the_log_names_a_hook_that_leaves_a_stored_record_half_built(caplog) -> None:
+    today = [1]
+
+    @dataclass
+    class Sailing:
+        day: int
+
+        def __post_init__(self):
+            if self.day < today[0]:
+                raise ValueError("in the past")
+            self.refund = 5
+
+    run = Bench(machine({"t": dict[int, Sailing]}))
+    run(lambda m: m.t.update({1: Sailing(1)}))
+    today[0] = 2
+    assert run(lambda m: m.t[1].day) == 1
+    assert "hook of Sailing raised ValueError('in the past')" in caplog.text
+
+
 def test_the_log_names_a_key_that_a_typed_dict_does_not_store(caplog) -> None:
     run = Bench(machine({"t": dict[int, Line]}))
     run(lambda m: m.t.update({1: {"item": "pen"}}))
