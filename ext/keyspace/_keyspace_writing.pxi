@@ -24,11 +24,13 @@ cdef class StoredContainers:
     """The containers that one command of a program has stored or fetched.
 
     A fetched container may be large and have changed in one spot. So if it has more than FEW
-    entries, we descend only into the newest one and those that the command's words name.
+    entries, we descend only into the newest one and those that the command's words name. One that
+    has grown by an eighth, as after `update`, is checked in full, which costs no more than growing.
     """
 
     cdef dict placed  # key -> whether its container is new, and needs a full check
     cdef dict fetched  # key -> the old contents of its container; see `kept`
+    cdef dict sizes  # key -> the old length of that container
     cdef object taken  # the last container that was popped
     cdef readonly object words
     cdef object checker
@@ -36,7 +38,7 @@ cdef class StoredContainers:
     cdef bint is_shared  # a container appears to be shared
 
     def __cinit__(self):
-        self.placed, self.fetched = {}, {}
+        self.placed, self.fetched, self.sizes = {}, {}, {}
 
     cdef object put(self, Keyspace data, object key, object value):
         """Return what to store for an assignment of `value`, or raise TypeError."""
@@ -67,7 +69,16 @@ cdef class StoredContainers:
             return 0
         if nature(value) == HOLDER:  # older releases may have stored other values
             self.fetched[key] = self.kept(inside(value))
+            if Py_TYPE(value) == &PyDict_Type or Py_TYPE(value) == &PyList_Type:
+                self.sizes[key] = len(value)
         return 0
+
+    cdef bint has_grown(self, Keyspace data, object key, Py_ssize_t size) except -1:
+        """Whether a fetched dict or list has more new entries than `chosen` would find."""
+        cdef PyObject* found = PyDict_GetItemWithError(data, key)
+        if found == NULL or (kind_of(found) != &PyDict_Type and kind_of(found) != &PyList_Type):
+            return False
+        return len(<object> found) > max(FEW, size + 1 + size // 8) and self.checker.checks_growth()
 
     cdef object kept(self, object held):
         """A backup copy of a container. For a large dict it is partial, and wrapped in a tuple."""
@@ -169,6 +180,9 @@ cdef class StoredContainers:
         cdef list wrong = None, shared = None
         cdef int found
         self.taken = None
+        for key, size in self.sizes.items():
+            if self.has_grown(data, key, size):
+                self.placed[key] = True
         for key, is_new in self.placed.items():
             found = self.classify(data, key, True, is_new)
             if found == WRONG:
@@ -252,6 +266,7 @@ cdef class WriteHandler:
         finally:
             PyDict_Clear(stored.placed)
             PyDict_Clear(stored.fetched)
+            PyDict_Clear(stored.sizes)
             if touched:
                 self.outcome.word += changed_keys(touched, stored, self.data, self.deadlines)
             stored.words = None

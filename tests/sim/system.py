@@ -257,7 +257,14 @@ class SimSnapshotWriter(SnapshotWriter):
         seconds = _wall_ms(process) // 1000
         path = self.target or snapshot_path(self._folder, self._nid, seconds, meta.index)
         self._pid, self._meta, self._path = 1, meta, path
-        frozen = copy.deepcopy(list(items()))  # later commands change hashes in place
+        try:
+            frozen = copy.deepcopy(list(items()))  # later commands change hashes in place
+        except RaftException as error:
+            if not self.target:  # only the discarded data of a repair may fail to encode
+                raise
+            self._pid = 0
+            self._finish(str(error))
+            return
         process.after(process.world.random.random() * 0.05, self._write, meta, frozen)
 
     def _write(self, meta: Any, items: list[Any]) -> None:

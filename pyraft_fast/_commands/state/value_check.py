@@ -19,12 +19,15 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.copies import copied, copy_other
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native import _keyspace
+from pyraft_fast._native._entry import packb
 from pyraft_fast._native._keyspace import StoredContainers, storable, storable_key
+from pyraft_fast.errors import CommandError
 
 STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
 NESTED_MAX: Final = 100  # levels of containers, as in `_keyspace` and `codes`
@@ -47,6 +50,10 @@ class ValueChecker:
 
     def __init__(self, store: Store) -> None:
         self._store = store
+
+    def checks_growth(self) -> bool:
+        """Whether a container that has grown a lot is checked like a new one."""
+        return self._store.level >= rules.GROWN_CONTAINERS
 
     def settle(self, key: object, value: object) -> object:
         """Return a storable equivalent of `value`, or raise TypeError if there is none.
@@ -102,6 +109,19 @@ class ValueChecker:
                 data[key] = copied(data[key])
             else:
                 separate(data[key], places if placed.get(key) else stored.chosen, known)
+
+
+def remove_unstorable(store: Store) -> list[str]:
+    """Remove the values that have slipped through and make snapshots fail, and describe them."""
+    faults = []
+    for key, value in store.data.pairs():
+        if type(value) in CONTAINERS and not storable(value):
+            try:
+                packb(freeze(value)[1])  # older releases accepted more
+            except CommandError:
+                faults.append(f"key {key!r:.{SHOWN_MAX}}: {fault_in(value)}")
+                strip(value, 0, ())
+    return faults
 
 
 def put_back(value: object, held: Any, stored: StoredContainers) -> None:

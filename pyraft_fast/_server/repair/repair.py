@@ -210,6 +210,8 @@ class Repair:
         if guard.track.every and (is_wrong or not declaration.is_majority):
             guard.hold(is_wrong)
         if not is_wrong:  # no replay may run the culprit again, and the others need a snapshot
+            if not declaration.is_majority:
+                self.reload.become_source()
             self._loop.call_soon(self._saving.want, Future(("snapshot",)), None)
             return
         now = self._loop.time()

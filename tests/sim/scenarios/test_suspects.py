@@ -57,3 +57,28 @@ def test_different_handlers_do_not_cost_a_node_either() -> None:
         node = cluster.follower()
         assert differ(cluster, node, "seen") == differ(cluster, node, "heard") == []
         assert differ(cluster, node, "heard") == ["heard"]
+
+
+def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair() -> None:
+    def slip(node: Any, words: Any) -> None:
+        node.data.setdefault("sailings", {str(at): {"day": 1} for at in range(200)})
+        if words[1:]:
+            node.data["sailings"]["50"]["stops"] = {"a set"}
+
+    def own(node: Any, words: Any) -> None:
+        node.data["own"] = node.nid
+
+    def prepare(node: RaftNode) -> None:
+        node.worker.handler.update(slip=[slip, "we", 0, 1], own=[own, "we", 0, 0])
+
+    with Cluster(prepare=prepare) as cluster:
+        leader = cluster.leader()
+        cluster.client(leader).call("slip")
+        cluster.client(leader).call("slip", "now")
+        cluster.simulation.diverging.struck = cluster.now
+        cluster.client(leader).send("own")
+        cluster.run_until(lambda: repairs(leader)["repairs_uncleared"] > 0)
+        cluster.run(0.1)
+        cluster.wait_ready()
+        for node in cluster.nodes:
+            assert node.host.store.data["sailings"]["50"] == {"day": 1}

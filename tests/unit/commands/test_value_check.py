@@ -560,3 +560,18 @@ def test_a_new_list_that_was_put_into_itself_is_taken_out_again() -> None:
     with pytest.raises(TypeError, match="holds itself"):
         run(node, do)
     assert node.data["k"] == ["a"]
+
+
+@pytest.mark.parametrize("level", [5, 6])
+@pytest.mark.parametrize("kind", [dict, list])
+def test_entries_that_are_added_in_bulk_are_not_shared(kind: type, level: int) -> None:
+    def add(node: Node, words: list[Any]) -> None:
+        (dict.update if kind is dict else list.extend)(node.data["tue"], node.data["mon"])
+
+    node = Node()
+    node.store.agree(Agreement(level=level))
+    node.data["mon"] = {at: [] for at in range(200)} if kind is dict else [[] for _ in range(200)]
+    node.data["tue"] = kind()
+    run(node, add)
+    node.data["mon"][100].append("ann")
+    assert node.data["tue"][100] == ([] if level == 6 else ["ann"])
