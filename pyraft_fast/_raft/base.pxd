@@ -10,7 +10,8 @@ cdef class BaseState:
     cdef public ConfigFields config
     cdef public object role
     cdef public str nid, leader, transferee
-    cdef public long long incarnation, term, clock_ms, estimate_ms, ticks, steady_ms, term_start, delegated
+    cdef public long long incarnation, term, ticks, term_start, delegated
+    cdef public long long clock_ms, estimate_ms, steady_ms
     cdef public EntryLog log
     cdef public bint is_follower, is_leader, is_removed, is_voter
     cdef public dict known, peer_settings, progress
