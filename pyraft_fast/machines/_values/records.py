@@ -182,6 +182,9 @@ def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
         checks.append(partial(_check_rebuilt, rebuilder(cls), names))
     if issubclass(cls, msgspec.Struct) and post_init_of(cls):
         checks.append(check_struct)
+    for name, shared in vars(cls).items() if dataclasses.is_dataclass(cls) else ():
+        if type(shared) in (list, dict, set) and not (shared or name[0] == "_"):
+            warn_undeclared(cls, {name} - {*cls.__dataclass_fields__})  # as after `pax = []`
     if constants := _constants_of(cls):
         checks.append(partial(_check_constants, constants))
     return tuple(checks)

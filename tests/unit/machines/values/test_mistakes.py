@@ -172,6 +172,11 @@ def test_the_log_names_a_hook_that_leaves_a_stored_record_half_built(caplog) -> 
     assert "hook of Sailing raised ValueError('in the past')" in caplog.text
 
 
+def test_the_log_names_a_list_that_all_records_would_share(caplog) -> None:
+    ValueType(make_dataclass("Sailing", [("day", int)], namespace={"pax": []}), "a field")
+    assert "Sailing does not declare 'pax', so that is not stored" in caplog.text
+
+
 def test_the_log_names_a_key_that_a_typed_dict_does_not_store(caplog) -> None:
     run = Bench(machine({"t": dict[int, Line]}))
     run(lambda m: m.t.update({1: {"item": "pen"}}))
