@@ -130,7 +130,7 @@ class Reload:
             self.accept()
         elif is_majority and nid == self._host.nid and isinstance(error, Overruled):
             self._host.log_error(KEPT)
-            self.become_source()
+            self.allow_snapshot()
             self._goes_on, self._ask_at = True, 0.0
         elif self._loop.time() - self._since >= (
             SOURCE_SECONDS + isinstance(error, Overruled) if is_majority else HELP_SECONDS
@@ -147,8 +147,8 @@ class Reload:
                 )
             self._say(self._host.log_error, text)
 
-    def become_source(self) -> None:
-        """No node serves until this one has written a snapshot, so no value may prevent that."""
+    def allow_snapshot(self) -> None:
+        """A repair depends on a snapshot of this node's data, so no value may prevent that."""
         for store in self._host.store.databases.all():
             for fault in remove_unstorable(store):
                 self._host.log_error(f"{fault}; it was removed to allow a snapshot")
@@ -168,7 +168,7 @@ class Reload:
         if not self._can_go_on(error):
             raise CommandError(f"{error}, so there are no new results to accept. {error.cure}")
         self._host.log_warn(f"{error}; accepting the new results, which the other nodes will load")
-        self.become_source()
+        self.allow_snapshot()
         self._error, self._goes_on, self._ask_at = error, True, 0.0
         self._versions.is_lenient = True
         self._versions.find_foreign()

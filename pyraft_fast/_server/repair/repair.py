@@ -211,7 +211,7 @@ class Repair:
             guard.hold(is_wrong)
         if not is_wrong:  # no replay may run the culprit again, and the others need a snapshot
             if not declaration.is_majority:
-                self.reload.become_source()
+                self.reload.allow_snapshot()
             self._loop.call_soon(self._saving.want, Future(("snapshot",)), None)
             return
         now = self._loop.time()
@@ -220,6 +220,7 @@ class Repair:
                 guard.halt("data differ from the majority's again", lambda: declaration.text)
             self._outvoted_at = now
         path = NodeFile.DISCARDED.path(self._settings.folder, self._host.nid)
+        self.reload.allow_snapshot()
         self._saving.write_aside(path)
         text = f"entry {index} of the log replaces this node's data, which are kept in {path}"
         cure = "If you have changed the code or a setting, undo that on one node and start it"
