@@ -33,7 +33,7 @@ cdef class StoredDict(StoreView):
     cdef public bint has_texts, loses_numbers
     cdef public object kind
     cdef public object spellings
-    cdef public bint is_iterated
+    cdef public bint is_iterated, has_read_items
     cdef public bint has_warned
     cdef public Py_ssize_t resizes
 

@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.inspect import AnyType, StrType
 
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
@@ -37,6 +38,7 @@ from pyraft_fast.machines._values.value_type import ValueType
 logger = get_logger(__name__)
 
 NONE: Final = object()  # in place of an argument that was not given
+EXPIRY_SECONDS_MAX: Final = 10**15  # deadlines are signed 64-bit milliseconds
 NUMBERS: Final = (int, float, Decimal)
 
 
@@ -133,7 +135,7 @@ class StoredDict(StoreView):
         self.attribute = title.partition(".")[2]  # of the machine
         self.kind = None if form.has_limits else form.kind  # of values that need no check
         self.spellings = Spellings(self) if names.traits.has_spellings else None
-        self.is_iterated = False  # by the running command
+        self.is_iterated = self.has_read_items = False  # by the running command
         self.resizes = 0  # changes when it gains or loses a key, or the command ends
         self.has_warned = False
 
@@ -233,9 +235,18 @@ class StoredDict(StoreView):
         if name is None:
             return default
         value = self.fetch(name)
-        if (self.deadlines or self.has_deadlines()) and type(value) in NUMBERS:
+        if value is GONE:
+            return default
+        if (self.deadlines or self.has_deadlines()) and (
+            type(value) in NUMBERS or self._may_be_updated(value)
+        ):
             self.updated.add(name)
-        return default if value is GONE else value
+        return value
+
+    def _may_be_updated(self, value: Any) -> bool:
+        """Whether reading it in any way lets an assignment keep the expiry. Text needs `+=`."""
+        is_replayed = self.transaction.store.level < LEVEL_MIN
+        return not (is_replayed or isinstance(value, (str, bytes, tuple)))
 
     def __contains__(self, key: Any) -> bool:
         name = self.find_name(key)
@@ -243,7 +254,11 @@ class StoredDict(StoreView):
 
     def __setitem__(self, key: Any, value: Any) -> None:
         name = self.name_of(key)
-        if self.updated and name in self.updated:
+        if (self.updated and name in self.updated) or (
+            self.has_read_items
+            and (self.deadlines or self.has_deadlines())
+            and self._may_be_updated(value)
+        ):
             deadline = self.deadline_of(name)
             is_update = deadline is not None and _is_update(self.fetch(name), value)
             self.assign(name, value)
@@ -269,7 +284,7 @@ class StoredDict(StoreView):
     def forget(self) -> None:
         """Also end the command's loops, and drop the key spellings that it used."""
         StoreView.forget(self)
-        self.is_iterated = False
+        self.is_iterated = self.has_read_items = False
         self.resizes += 1
         if self.spellings is not None:
             self.spellings.asked.clear()
@@ -389,6 +404,8 @@ class StoredDict(StoreView):
         if value is GONE:
             self.assign(name, default)
             return default
+        if (self.deadlines or self.has_deadlines()) and self._may_be_updated(value):
+            self.updated.add(name)
         return value
 
     def update(
@@ -440,8 +457,11 @@ class StoredDict(StoreView):
             raise self.transaction.refuse(f"the end of {self.title}[{name!r}]")
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
-        now_ms = self.transaction.store.now_ms
-        self.deadlines[name] = None if seconds is None else now_ms + max(0, round(seconds * 1000))
+        store = self.transaction.store
+        if seconds is not None and seconds > EXPIRY_SECONDS_MAX and store.level >= LEVEL_MIN:
+            seconds = EXPIRY_SECONDS_MAX  # `sys.maxsize` or infinity for "never"
+        ms = None if seconds is None else max(0, round(seconds * 1000))
+        self.deadlines[name] = None if ms is None else store.now_ms + ms
 
     def seconds_left(self, key: Any) -> float | None:
         """The time until an item expires, or None if it never does. Raises KeyError."""

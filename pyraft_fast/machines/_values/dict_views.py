@@ -52,6 +52,7 @@ class TableItems(TableValues, ItemsView[Any, Any]):
 
     def _walk(self, backwards: bool) -> Iterator[Any]:
         table = self._mapping
+        table.has_read_items = True
         key_of = table.names.key if table.names.is_simple else table.read_key
         return _loop(table, backwards, str if table.has_texts else key_of)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from functools import reduce
 from typing import Any, Generic, TypeVar
@@ -172,6 +172,38 @@ def test_counting_keeps_an_expiry_and_replacing_removes_it() -> None:
         run(lambda m: [(m.hits.update({key: 1}), m.hits.expire(key, 9)) for key in "abc"])
         run(count)
         assert run(lambda m: [*map(m.hits.seconds_left, "abc")]) == left
+
+
+def by_loop(table: Any) -> Any:
+    return dict(table.items())["a"]
+
+
+@pytest.mark.parametrize("read", [by_loop, lambda t: t.get("a"), lambda t: t.setdefault("a")])
+@pytest.mark.parametrize(
+    ("kind", "value", "more", "left"),
+    [(int, 1, 1, 9), (date, date.min, timedelta(1), 9), (list[int], [1], [2], 9),
+     (str, "sent", " and paid", None)],
+)  # fmt: skip
+def test_an_update_keeps_the_expiry_however_the_value_was_read(read, kind, value, more, left):
+    def update(m: Any) -> None:
+        old = read(m.t)
+        old += more
+        m.t["a"] = old
+
+    run = Bench(machine({"t": Table[str, kind]}))
+    run(lambda m: (m.t.update(a=value), m.t.expire("a", 9)))
+    run(update)
+    assert run(lambda m: (m.t["a"], m.t.seconds_left("a"))) == (value + more, left)
+    run(lambda m: m.t.update(a=value))
+    assert run(lambda m: m.t.seconds_left("a")) is None
+
+
+@pytest.mark.parametrize("seconds", [2**63 // 1000, 2**63, float("inf")])
+def test_an_item_that_is_never_to_expire_can_still_be_removed(seconds: float) -> None:
+    run = Bench(machine({"t": Table[str, int]}))
+    run(lambda m: (m.t.update(a=1), m.t.expire("a", seconds)))
+    assert 1e12 < run(lambda m: m.t.seconds_left("a")) < 2**62 / 1000
+    assert run(lambda m: m.t.pop("a")) == 1
 
 
 def test_only_items_that_are_used_are_decoded() -> None:
