@@ -30,7 +30,7 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         removals, notes = _evolution(lineage)
         generated = (
             f"{lineage.name} has a new field with a generated default, so reads of old items get "
-            "TRYAGAIN until all have it; `Stored(missing=...)` avoids that"
+            "TRYAGAIN until all have it. If they may share one value, use `Stored(missing=...)`"
         )
         try:
             for words in machines.entries_at_once(lineage):

@@ -107,9 +107,11 @@ class Registry(MachineVersions):
         found += [
             f"{name}.{field} is no longer declared, and its data stay; to delete them, give the "
             f"class version={lineage.version + 1} and drops=[{field!r}], with the present class in "
-            f"earlier=[...] and since={lineage.version} on its commands. Take out any converters, "
-            "`migrate` and `drops` that it has now, or they run again"
+            f"earlier=[...] and since={lineage.version} on its commands. Version "
+            f"{lineage.version + 1} must not repeat the converters, `migrate` or `drops` of "
+            f"version {lineage.version}, which have run already"
             for name, lineage in self.lineages.items()
+            if lineage.version >= lineage.newest.version  # or a migration has yet to deal with it
             for field in lineage.entry.removed
             if "." not in field and field not in lineage.newest.schema
         ]

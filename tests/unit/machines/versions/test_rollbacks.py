@@ -79,6 +79,13 @@ def test_drops_refuses_the_attribute_of_a_renamed_field(first: Bench) -> None:
     assert migrated(first, renamed, drops=["bills", "invoices"])(lambda m: len(m.paid)) == 0
 
 
+def test_a_release_that_drops_them_is_not_advised_to(first: Bench) -> None:
+    assert "give the class version=2" in first.versions.warnings()[0]
+    earlier = [first.lineage.newest.shape.kind]
+    due = machine(KEPT, to_cents("bills"), version=2, earlier=earlier, drops=["invoices"])
+    assert Bench(due, before=first).versions.warnings() == []
+
+
 def test_they_can_be_moved_and_nothing_is_said_to_stay(first: Bench) -> None:
     after = migrated(first, {**KEPT, "cents": dict[str, int]}, to_cents("cents", "invoices"))
     assert after(lambda m: m.cents.copy()) == {"new": 800}
