@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import socket
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TextIO
@@ -32,8 +33,9 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_machines_refused": "a node's program does not fit the data",
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
-UNANSWERED: Final = "does not answer this user; check CLIENT PAUSE, maxclients and the login there"
+UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"
 ASKED_AT_ONCE: Final = 32
+CONNECT_SECONDS: Final = 0.5
 Info = dict[str, str]
 
 
@@ -88,11 +90,11 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
         group["down"] = [address for address in group["down"] if not infos[address]]
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
-    given = {*map(str, named.members)}  # other members may be out of our reach
-    for one in status["members"]:
-        if one["state"] == "not ready" and not infos.get(one["address"]):
+    given = {*map(str, named.members)}
+    for one in (one for one in status["members"] if not infos.get(one["address"])):
+        if one["state"] == "not ready":
             status["problems"].append(f"{one['address']} does not answer; its program may hang")
-        elif one["state"] == "ready" and one["address"] in given and not infos.get(one["address"]):
+        elif one["state"] == "ready" and (one["address"] in given or _is_in_reach(one["address"])):
             status["problems"].append(f"{one['address']} {UNANSWERED}")
             status["health"] = status["health"].replace("healthy", "degraded")
     for other, theirs in () if groups else listed.items():
@@ -100,6 +102,15 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
             status["problems"].append(f"{other} belongs to another cluster, and has other data")
             status["health"] = status["health"].replace("healthy", "degraded")
     return status
+
+
+def _is_in_reach(address: str) -> bool:
+    """A member that was not listed may be behind a firewall, and then says nothing by silence."""
+    try:
+        socket.create_connection(parse_address(address), CONNECT_SECONDS).close()
+    except OSError:
+        return False
+    return True
 
 
 def _standing(info: Info) -> tuple[bool, bool]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -209,23 +210,30 @@ def test_status_prefers_a_member_to_an_empty_node(monkeypatch: pytest.MonkeyPatc
     assert status.fetch(named)["term"] == 7
 
 
-@pytest.mark.parametrize(("ports", "health"), [((1, 2), "degraded"), ((1,), "healthy")])
-def test_status_names_a_listed_node_that_does_not_answer(monkeypatch: Any, ports, health) -> None:
+@pytest.mark.parametrize("is_listed", [False, True])
+@pytest.mark.parametrize("is_in_reach", [False, True])
+def test_status_names_a_node_that_does_not_answer(monkeypatch: Any, is_listed, is_in_reach) -> None:
     def ask(named: Any, member: Any, *words: Any) -> str:
-        if member.port == 2:
+        if member.port != 1:
             raise NoAnswer
         return (
             "raft_node_id:1\nraft_ready:1\nraft_term:2\nraft_cluster_id:7\nraft_role:leader\n"
             "raft_voters:1,2\nraft_leader_id:1\nraft_leader_addr:\n"
-            "raft_peer0:nid=2,addr=127.0.0.1:2,role=voter,up=True,ready=True"
+            f"raft_peer0:nid=2,addr={silent},role=voter,up=True,ready=True"
         )
 
-    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in ports])
     monkeypatch.setattr(status, "ask", ask)
     monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
-    found = status.fetch(named)
-    assert found["health"] == health
-    assert found["problems"] == [f"127.0.0.1:2 {status.UNANSWERED}"] * (2 in ports)
+    with socket.socket() as port:
+        port.bind(("127.0.0.1", 0))
+        if is_in_reach:
+            port.listen()
+        silent = f"127.0.0.1:{port.getsockname()[1]}"
+        listed = ["127.0.0.1:1", *[silent] * is_listed]
+        named = SimpleNamespace(members=[*map(parse_address, listed)])
+        found = status.fetch(named)
+    assert found["health"] == ("degraded" if is_listed or is_in_reach else "healthy")
+    assert found["problems"] == [f"{silent} {status.UNANSWERED}"] * (is_listed or is_in_reach)
 
 
 def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any) -> None:
