@@ -32,7 +32,7 @@ class RaftException(Exception):
 
     def wire(self) -> str:
         """The error line without the leading `-` and the CR LF. Line breaks become spaces."""
-        text = f"{self.code} {self}" if self.code else str(self)
+        text = f"{self.code} {text_of(self)}" if self.code else text_of(self)
         return text.replace("\r", " ").replace("\n", " ")
 
 
@@ -173,7 +173,7 @@ def text_of(error: BaseException) -> str:
     """`str(error)`, even if a program's `__str__` raises."""
     try:
         return str(error)
-    except Exception:
+    except (Exception, SystemExit):
         return "(no text)"
 
 

@@ -516,7 +516,7 @@ class Engine:
             call.finish(
                 CommandError(
                     f"a handler cannot send {row.name!r} through the log of its own node; call "
-                    "its function, or do it from another thread"
+                    "its function if that is deterministic, or do it from another thread"
                 )
             )
         else:

@@ -30,7 +30,7 @@ from pyraft_fast._native._resp import encode
 from pyraft_fast._server.relay.values import pack, unpack
 from pyraft_fast.client._failures import OURS, failure_of
 from pyraft_fast.client._retrier import decode_reply
-from pyraft_fast.errors import CommandError, HandlerError, RaftException, ReplyError
+from pyraft_fast.errors import CommandError, HandlerError, RaftException, ReplyError, text_of
 from pyraft_fast.protocol._failures import with_details
 
 LENGTH: Final = struct.Struct("!Q")
@@ -46,7 +46,7 @@ def frame(*message: object) -> bytes:
 def answer_frame(number: int, value: object) -> bytes:
     """Encode an answer. What `pack` cannot take travels in RESP3, as it does to a client."""
     if isinstance(value, BaseException) and not isinstance(value, RaftException):
-        value = HandlerError(f"{type(value).__name__}: {value}")
+        value = HandlerError(f"{type(value).__name__}: {text_of(value)}")
     value = with_details(value)
     if isinstance(value, RaftException):
         return frame("answer", number, ERROR, value.wire())

@@ -204,6 +204,10 @@ class CallSupervisor:
             return self._run_here(call_id, self._executor.run, words, failure)
         except Interrupted as error:
             return self._executor.abort(self._interrupted(call_id, error))
+        except BaseException:  # this node stops, and the next leader must not do the same
+            self.suspects.convict(call_id, is_endless=False)
+            self.second_passed()
+            raise
 
     def _dry_run(self, run: Callable[[Any], Any], words: list[Any]) -> Any:
         """Try a write on this node. Returns NotImplemented for one that is left to the stage."""

@@ -48,9 +48,10 @@ def _text(data: bytes) -> str:
 
 def pack_error(error: RaftException) -> bytes:
     """Encode the error that a caller is to get."""
-    raised = error.__cause__ if type(error) is HandlerError and error.__cause__ else error
+    cause = error.__cause__ if type(error) is HandlerError else None
+    raised = error if cause is None else cause  # a program's exception may have no truth value
     line, message, details, objects = "ERR (no text)", "(no text)", b"", {}
-    with contextlib.suppress(Exception):  # the program's class may do anything
+    with contextlib.suppress(Exception, SystemExit):  # the program's class may do anything
         line, message = error.wire(), str(error)
         details = msgspec.json.encode(describe(line.encode(errors="replace").decode(), raised))
     for name, value in vars(raised).items():
