@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from itertools import chain, repeat
 from types import SimpleNamespace
 from typing import Any, Final
 
@@ -18,7 +19,7 @@ from pyraft_fast.machines._classes.shape import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.runner import CommandRun, GapScreen
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._values.arguments import Preparation, keeping_unknown
+from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
 
@@ -41,7 +42,8 @@ class MachineCommand:
             for version, release in lineage.releases.items()
             if name in release.methods
         }
-        self.newest = self._methods[max(self._methods)]
+        self._newest_version = max(self._methods)
+        self.newest = self._methods[self._newest_version]
         self.local_name = self.newest.pinned  # see `CommandRun`
         self.runs = {version: self._make_run(version) for version in self._methods}
         self._leasts = {version: method.least for version, method in self._methods.items()}
@@ -72,7 +74,26 @@ class MachineCommand:
                 raise error
         if len(words) <= self._leasts[active] and "@" not in words[0]:
             raise arity_error(self._name)
+        if active < self._newest_version:
+            self._check_count(active, words)
         return self.runs[active]
+
+    def _check_count(self, version: int, words: Words) -> None:
+        """Raise TryAgain for a call with a parameter that only a later version has."""
+        method, newest, count = self._methods[version], self.newest, len(words) - 1
+        if method.more is None and method.most < count and (newest.more or count <= newest.most):
+            raise self._lineage.mismatch(self._name, self._newest_version, version)
+
+    def _check_fields(self, version: int, words: Words) -> None:
+        """Raise TryAgain for a record's new field, which a converter that is due would not see."""
+        later = (one for at, one in self._lineage.releases.items() if at > version)
+        steps = [step for release in later for step in release.shape.steps.values()]
+        converted = {cls for step in steps for cls in step.old.classes}
+        method = self._methods[version]
+        parameters = chain(method.parameters, repeat(method.more) if method.more else ())
+        for word, parameter in zip(words[1:], parameters, strict=False):
+            if converted & {*parameter.form.classes} and has_unknown(parameter.read, word):
+                raise self._lineage.mismatch(self._name, self._newest_version, version)
 
     def _make_run(self, version: int) -> CommandRun:
         def is_plain(parameter: Parameter) -> bool:
@@ -148,7 +169,7 @@ class MachineCommand:
 
     def _preparing(self, version: int) -> Callable[[list[Any]], None] | None:
         """The gate's check of a new write's arguments, if it needs one."""
-        method = self._methods[version]
+        method, is_earlier = self._methods[version], version < self._newest_version
         intakes = [parameter.intake for parameter in method.parameters]
         preparation = Preparation(intakes, method.more.intake if method.more else None)
 
@@ -156,6 +177,10 @@ class MachineCommand:
             wanted = words[0].partition("@")[2]
             if wanted:
                 self._lineage.check_pin(method, version, int(wanted))
+            if is_earlier:
+                self._check_count(version, words)
+            if is_earlier and wanted:
+                self._check_fields(version, words)
             preparation.run(words, bool(wanted))
 
         def guarded(words: list[Any]) -> None:
@@ -165,7 +190,7 @@ class MachineCommand:
                 self._executor.run_read(check, words)
 
         check = SimpleNamespace(name=method.name, read=prepare)
-        if preparation.has_checks:
+        if preparation.has_checks or is_earlier:
             return guarded
         screen = _screen(method)
         return None if screen is None else partial(screen.prepare, prepare)

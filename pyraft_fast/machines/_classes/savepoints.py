@@ -132,20 +132,28 @@ class OtherMachine:
 class EarlierMachine:
     """Stands in for a class that is not in charge yet, whose 900 cents would count as euros.
 
-    It has only the commands that `since` vouches for. Anything else raises `refusal`.
+    It has only the commands that `since` vouches for, and whose arguments have no new fields.
+    Anything else raises `refusal`.
     """
 
     def __init__(self, other: Any, kind: type[Machine], refusal: Exception) -> None:
         own = vars(self)
         own["_transaction"], own["_refusal"] = other._work, refusal
+        earlier = shape_of(other.__class__).methods
         for name, method in shape_of(kind).methods.items():
-            if method.serves(other.machine_version or 1) and name in vars(other):
+            is_served = method.serves(other.machine_version or 1) and name in vars(other)
+            if is_served and _field_names(method) <= _field_names(earlier.get(name, method)):
                 own[name] = vars(other)[name]
 
     def __getattr__(self, name: str, value: Any = None) -> NoReturn:
         raise self._transaction.deferred(self._refusal)
 
     __setattr__ = __getattr__
+
+
+def _field_names(method: Method) -> set[str]:
+    records = (record for form in method.forms for record in form.traits.records)
+    return {field.stored_name for record in records for field, _ in record.fields}
 
 
 def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any:

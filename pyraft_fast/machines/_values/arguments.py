@@ -54,6 +54,13 @@ def keeping_unknown(
     return read_noting
 
 
+def has_unknown(read: Callable[..., Any], word: Any) -> bool:
+    """Whether a Python caller's class has more fields than ours. Raises CommandError."""
+    _reset_notes()
+    read(word, True)
+    return _has_met_unknown()
+
+
 def _reset_notes() -> None:
     ARGUMENT.has_unknown = INNER_ARGUMENT.has_unknown = NEW_ARGUMENT.has_unknown = False
     CALL.has_unknown = False
