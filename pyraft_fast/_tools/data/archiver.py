@@ -174,6 +174,8 @@ class Archiver:
             except RaftException as error:
                 self._pause_seconds = min(2 * self._pause_seconds, PAUSE_SECONDS_MAX)
                 self._say(f"warning: no snapshot; next try in {self._pause_seconds:g} s: {error}")
+                known = self._client._cluster
+                known.leave(known.current)  # that node's disk may be too full for one
             self._paused_until = time.monotonic() + self._pause_seconds
 
     def _wait_for(self, what: str, why: str) -> None:

@@ -31,6 +31,7 @@ from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name
 from pyraft_fast._tools.data.inspector import Inspector
 from pyraft_fast._tools.data.rewind import NEVER, find_moment
 from pyraft_fast._tools.data.timeline import open_history, read_time, shown_time
+from pyraft_fast.client._rules import ClusterState
 from pyraft_fast.errors import ClusterDown, StorageError
 from tests import ROOT
 from tests.e2e.command_line import command
@@ -314,6 +315,8 @@ class FakeCluster:
         self.log, self.clock_ms = EntryLog(self), EPOCH_MS + 30_000 * DAY
         self.export, self.unapplied = LogExport(self.log, lambda: self.now), 0
         self.items: list[Any] = []
+        self._cluster = ClusterState("127.0.0.1:1,127.0.0.1:2")
+        self.full_port = 0  # of a node that cannot write a snapshot
 
     def grow(self, count: int, term: int = 1) -> None:
         for _ in range(count):
@@ -326,6 +329,8 @@ class FakeCluster:
         if name == "RAFT.ENTRIES":
             *head, pieces = self.export.read(7, *words)
             return [*head, list(map(text, pieces))]
+        if name == "RAFT.BACKUP" and self._cluster.current.port == self.full_port:
+            raise StorageError("snapshot failed")
         if name == "RAFT.BACKUP" and words:
             return [os.path.getsize(self.path), text(self.path.read_bytes()[words[1] :])]
         if name == "RAFT.BACKUP":
@@ -403,6 +408,14 @@ def test_a_snapshot_that_was_lost_between_two_starts_is_noticed(cluster, tmp_pat
     said: list[str] = []
     assert archiver.Archiver(cluster, str(tmp_path), DAY, said.append).lost_at
     assert "has no snapshot" in said[0]
+
+
+def test_an_archiver_leaves_a_node_that_cannot_write_a_snapshot(cluster, tmp_path: Path) -> None:
+    cluster.full_port = cluster._cluster.current.port
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    for count in (0, 1):
+        follower.step()
+        assert len(Archive(str(tmp_path)).backups) == count
 
 
 def test_a_restart_does_not_reset_the_lag(cluster: Any, tmp_path: Path) -> None:
