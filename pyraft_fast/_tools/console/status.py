@@ -91,17 +91,30 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
     given = {*map(str, named.members)}
-    for one in (one for one in status["members"] if not infos.get(one["address"])):
-        if one["state"] == "not ready":
-            status["problems"].append(f"{one['address']} does not answer; its program may hang")
-        elif one["state"] == "ready" and (one["address"] in given or _is_in_reach(one["address"])):
-            status["problems"].append(f"{one['address']} {UNANSWERED}")
-            status["health"] = status["health"].replace("healthy", "degraded")
+    for one in status["members"]:
+        address = one["address"]
+        _correct(status, one, infos.get(address, {}), address in given, info["raft_ready"] != "1")
     for other, theirs in () if groups else listed.items():
         if _standing(theirs)[1] and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
             status["problems"].append(f"{other} belongs to another cluster, and has other data")
             status["health"] = status["health"].replace("healthy", "degraded")
     return status
+
+
+def _correct(
+    status: dict[str, Any], member: dict[str, Any], own: Info, is_given: bool, is_stale: bool
+) -> None:
+    """Correct a member by its `own` answer. The view of a node that is not ready `is_stale`."""
+    address = member["address"]
+    if own:
+        member["state"] = "not ready" if own.get("raft_ready") == "0" else member["state"]
+    elif member["state"] != "down" and is_stale and is_given and not _is_in_reach(address):
+        member["state"] = "down"
+    elif member["state"] == "not ready":
+        status["problems"].append(f"{address} does not answer; its program may hang")
+    elif member["state"] == "ready" and (is_given or _is_in_reach(address)):
+        status["problems"].append(f"{address} {UNANSWERED}")
+        status["health"] = status["health"].replace("healthy", "degraded")
 
 
 def _is_in_reach(address: str) -> bool:

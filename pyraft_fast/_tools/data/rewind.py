@@ -22,6 +22,9 @@ from pyraft_fast.errors import DamagedFile, StorageError
 
 NO_PROGRAM: Final = "-m pyraft_fast"
 NEVER: Final = sys.maxsize
+RECOVER_ADVICE: Final = (  # which refuses a damaged log
+    ". If the cluster is gone, `pyraft-fast recover` keeps those entries, which may be acknowledged"
+)
 
 
 class Moment(NamedTuple):
@@ -52,8 +55,8 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
         elif entry.head.index == last + 1:
             past.warnings.append(
                 f"the log is left out from entry {last + 1} on, because this node's files do not "
-                "say that it is committed; they do after the cluster's next write. If the cluster "
-                "is gone, `pyraft-fast recover` keeps those entries, which may be acknowledged"
+                "say that it is committed; they do after the cluster's next write"
+                + ("" if past.ended else RECOVER_ADVICE)
             )
     else:
         problem = "" if last + 1 == before_index else _problem_at_end(past, last, before_index)

@@ -236,6 +236,25 @@ def test_status_names_a_node_that_does_not_answer(monkeypatch: Any, is_listed, i
     assert found["problems"] == [f"{silent} {status.UNANSWERED}"] * (is_listed or is_in_reach)
 
 
+def test_status_does_not_trust_the_view_of_a_node_that_is_not_ready(monkeypatch: Any) -> None:
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        if member.port == 3:
+            raise NoAnswer
+        return (
+            f"raft_node_id:{member.port}\nraft_ready:0\nraft_term:2\nraft_cluster_id:7\n"
+            "raft_role:follower\nraft_voters:1,2,3\nraft_leader_id:\nraft_leader_addr:\n"
+            "raft_peer0:nid=2,addr=127.0.0.1:2,role=voter,up=False,ready=True\n"
+            "raft_peer1:nid=3,addr=127.0.0.1:3,role=voter,up=True,ready=True"
+        )
+
+    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in (1, 2, 3)])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    monkeypatch.setattr(status, "_is_in_reach", lambda address: False)
+    states = [member["state"] for member in status.fetch(named)["members"]]
+    assert states == ["not ready", "not ready", "down"]
+
+
 def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any) -> None:
     def ask(named: Any, member: Any, *words: Any) -> str:
         if member.port == 3:
