@@ -152,8 +152,7 @@ class EarlierMachine:
 
 
 def _field_names(method: Method) -> set[str]:
-    records = (record for form in method.forms for record in form.traits.records)
-    return {field.stored_name for record in records for field, _ in record.fields}
+    return {name for form in method.forms for name in form.field_names}
 
 
 def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any:

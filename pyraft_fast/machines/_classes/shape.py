@@ -148,6 +148,7 @@ class FieldMigration(NamedTuple):
     old: ValueType
     function: Callable[[Any], Any]
     returns_record: bool  # by its annotation
+    unseen: frozenset[str] = frozenset()  # fields of the new records that the old ones lack
 
 
 class Shape(NamedTuple):

@@ -22,7 +22,8 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.codecs import ENCODE
 from pyraft_fast.machines._values.leaves import members_of
 from pyraft_fast.machines._values.messages import explained
-from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.value_type import ValueType, noting
 
 SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 
@@ -30,7 +31,10 @@ SPARE: Final = "@spare"  # ends the title of a store that holds a table's next o
 def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, name: str) -> Any:
     """The stored form of an old value after its conversion. Raises CommandError."""
     try:
-        return form.keep(step.function(step.old.fetch(stored)), None, has_limits=True)
+        new = form.keep(step.function(step.old.fetch(stored)), None, has_limits=True)
+        if type(stored) is bytes and any(field.encode() in stored for field in step.unseen):
+            _check_kept(step, stored, new)
+        return new
     except (MemoryError, Interrupted):
         raise
     except BaseException as error:  # SystemExit too
@@ -38,6 +42,27 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
             f"{step.function.__name__} cannot convert {title}[{name!r}]: "
             f"{type(error).__name__}: {explained(error)}"
         ) from None
+
+
+def _check_kept(step: FieldMigration, stored: bytes, new: Any) -> None:
+    """A newer caller may have stored a new field through the old class, which kept it unseen."""
+    notes = noting()
+    step.old.fetch(stored, notes)
+    kept = [*_entries_in(decode(new) if type(new) is bytes else new)]
+    for name, value in _entries_in(decode(stored)) if notes.has_unknown else ():
+        if name in step.unseen and (name, value) not in kept:
+            raise TypeError(
+                f"a newer caller has stored {name!r}, which its parameter's type lacks; declare it "
+                "there with a default, and pass it on"
+            )
+
+
+def _entries_in(data: Any) -> Iterator[tuple[Any, Any]]:
+    if isinstance(data, dict):
+        yield from data.items()
+    if isinstance(data, dict | list):
+        for part in data.values() if isinstance(data, dict) else data:
+            yield from _entries_in(part)
 
 
 def keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any]:

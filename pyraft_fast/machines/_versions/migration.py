@@ -69,7 +69,9 @@ def _checked(
         form = release.part_of(field).form_of(field)
         function = keeping_names(step, form)
         function = _returning(function) if step.returns_record else function
-        return step._replace(function=_within(decimals, function))
+        dropped = {path.rpartition(".")[2] for path in release.dropped}
+        unseen = form.field_names - step.old.field_names - dropped
+        return step._replace(function=_within(decimals, function), unseen=unseen)
 
     losses_of = cache(partial(release.timer_losses, stored=stored))
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+import pytest
+
 from pyraft_fast import Machine, converts, read, write
 from tests.sim.cluster import Cluster
 
@@ -79,3 +81,30 @@ def test_new_fields_and_parameters_wait_for_the_switch() -> None:
         for words in calls:
             client.call(*words)
         assert client.call("office.count@1", 7) == 2
+
+
+@dataclass
+class EitherDoc:
+    name: str
+    pages: int = 1
+
+
+class CarefulOffice(PagedOffice, name="office", version=2, earlier=[Office]):
+    @converts("docs")
+    @staticmethod
+    def with_pages(old: EitherDoc) -> PagedDoc:
+        return PagedDoc(old.name, old.pages)
+
+
+@pytest.mark.parametrize("pages", [1, 7])
+def test_a_converter_cannot_lose_a_field_that_an_old_node_has_stored(pages: int) -> None:
+    with Cluster(1, machines=[Office]) as cluster:
+        cluster.client().call("office.attach@1", "a", f'{{"name": "plan", "pages": {pages}}}')
+        cluster.restart(cluster.leader(), machines=[PagedOffice])
+        cluster.run(5)
+        problem = cluster.client().info()["raft_migrations_failed"]
+        assert ("has stored 'pages'" in problem) == (pages != 1)
+        if problem:
+            cluster.restart(cluster.leader(), machines=[CarefulOffice])
+            cluster.run(5)
+        assert cluster.client().call("office.count@1", pages) == 1
