@@ -297,9 +297,13 @@ class NodeService:
 
 
 def _is_ours(error: BaseException) -> bool:
-    """Whether the callback from which an exception has escaped belongs to this package."""
+    """Whether the callback from which an exception has escaped belongs to this package.
+
+    A program may schedule one of our methods too, as in `call_later(1, self.held.pop, key)`.
+    """
     for frame, _ in traceback.walk_tb(error.__traceback__):
-        package = str(frame.f_globals.get("__name__")).partition(".")[0]
+        package, _dot, module = str(frame.f_globals.get("__name__")).partition(".")
         if package not in ("asyncio", "uvloop"):
-            return package == "pyraft_fast"
+            is_called_by_programs = module.startswith(("machines.", "node", "ready.", "client."))
+            return package == "pyraft_fast" and (not is_called_by_programs or "_versions" in module)
     return False

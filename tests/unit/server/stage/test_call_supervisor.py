@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import ctypes
 import faulthandler
@@ -94,6 +95,10 @@ class Valves(Machine):
         limit_time()
         del self.opened[name]
 
+    @write
+    def close_later(self, name: str) -> None:
+        asyncio.get_running_loop().call_soon(self.opened.pop, name, None)
+
     @write(waits=True)
     def take(self, name: str) -> int | None:
         limit_time()
@@ -153,6 +158,14 @@ def test_a_write_leaves_no_alarm_behind(node, alarm):
         for command in ("open", "close", "take"):
             client.ask(f"valves.{command} a")
             assert not node.in_loop(alarm), command
+
+
+@pytest.mark.parametrize("node", [Valves], indirect=True)
+def test_a_method_of_ours_that_a_write_has_scheduled_does_not_stop_the_node(node, caplog):
+    with node.client() as client:
+        client.ask("valves.close_later a")
+        eventually(lambda: "can be used by the commands of its machine alone" in caplog.text)
+        assert "'a'" in client.ask("valves.close a")
 
 
 def test_writes_that_set_no_alarm_leave_that_of_the_program_alone(node, alarm):
