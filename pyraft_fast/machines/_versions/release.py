@@ -153,10 +153,11 @@ class Release:
 
     @cached_property
     def calls(self) -> dict[str, Labels]:
-        """If it has timers: the positions of each write's parameters, and their labels."""
+        """The positions and labels of the parameters of writes, if they take timers or enums."""
         found: dict[str, Labels] = {}
-        for name, method in self.shape.methods.items() if self.shape.timers else ():
-            if method.is_write:
+        for name, method in self.shape.methods.items():
+            has_enums = any(form.traits.enums for form in method.forms)
+            if method.is_write and (self.shape.timers or has_enums):
                 places = {one.name: f"argument {at}" for at, one in enumerate(method.parameters, 1)}
                 found[name] = {"": places}
                 for at, form in enumerate(method.forms, 1):
@@ -189,6 +190,22 @@ class Release:
         own = self.labels.get(field, {})
         found = found or relabelings(field, stored.labels.get(field, {}), own)
         return found or reuses(field, stored.withdrawn_from(field), own)
+
+    def misread_calls(self, stored: catalog.CatalogEntry) -> list[str]:
+        """Warnings about enum members that callers of the stored class send by another number."""
+        found = []
+        for name in sorted(stored.calls.keys() & self.calls.keys()):
+            old = {
+                path: {member: value for member, value in names.items() if value.isdigit()}
+                for path, names in stored.calls[name].items()
+            }
+            if self.shape.methods[name].serves(stored.version):
+                found += relabelings(name, old, self.calls[name])[:1]
+        return [
+            f"{self.machine.machine_name}.{change}, so the other release's callers would get "
+            "another member. Keep the numbers, or use a new version without `since` there"
+            for change in found
+        ]
 
     def timer_losses(self, command: str, stored: catalog.CatalogEntry) -> list[str]:
         """Why this class would misread the arguments of the timers that wait for a write."""

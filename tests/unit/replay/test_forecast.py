@@ -4,6 +4,9 @@ from dataclasses import field
 from enum import Enum
 from uuid import UUID, uuid4
 
+import pytest
+
+from pyraft_fast import write
 from pyraft_fast._tools.replay.forecast import forecast
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release
@@ -33,3 +36,19 @@ def test_a_generated_default_that_holds_up_reads_is_announced() -> None:
 
     assert warnings(field(default_factory=uuid4)).count("TRYAGAIN") == 1
     assert "TRYAGAIN" not in warnings(None)
+
+
+@pytest.mark.parametrize(("version", "since", "count"), [(1, None, 1), (2, 1, 1), (2, None, 0)])
+def test_an_argument_that_would_become_another_member_is_reported(version, since, count) -> None:
+    def renting(members, since=None, **options):
+        def rent(self, kind): ...
+
+        rent.__annotations__ = {"kind": Enum("Kind", members), "return": None}
+        return machine({"n": int}, {"n": 0, "rent": write(since=since)(rent)}, **options)
+
+    before = Bench(old := renting("VIOLIN CELLO")).migrate()
+    options = {"version": 2, "earlier": [old]} if version == 2 else {}
+    bench = Bench(renting("VIOLIN VIOLA CELLO", since, **options), before=before)
+    logged = bench.versions.warnings()
+    for warnings in logged, forecast(bench.store, bench.versions, {})["warnings"]:
+        assert "".join(warnings).count("has CELLO stored as 2, but declared as 3") == count
