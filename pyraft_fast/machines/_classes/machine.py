@@ -184,6 +184,8 @@ class Converter:
     unclaimed: ClassVar[WeakSet[Converter]] = WeakSet()  # no class has them
 
     def __init__(self, field: str, source: str, function: Callable[..., Any]) -> None:
+        if isinstance(getattr(function, "__func__", function), Converter):
+            raise ConfigError(f"the converter for {field} has two @converts: write one per field")
         self.field = field
         self.source = source
         self.function: Callable[..., Any] = getattr(function, "__func__", function)

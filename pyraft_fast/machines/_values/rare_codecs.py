@@ -6,8 +6,9 @@ import contextlib
 import operator
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
+from enum import Enum
 from functools import cached_property, partial, reduce
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import msgspec
 from msgspec import ValidationError
@@ -43,6 +44,8 @@ class Foreign(Scalar):
         super().__init__(str | None if is_optional else str)
         self.cls, self.is_optional, self.is_foreign = cls, is_optional, True
         self._adapter = models.adapter(cls)
+        # pydantic writes `Literal[Kind.SOLO]` as the member's value, but does not read that.
+        self._literals = {repr(one.value): one for one in get_args(cls) if isinstance(one, Enum)}
         # Most classes with a schema of their own are strings, and catalogs record them as such.
         self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
         if not self.is_text:
@@ -79,6 +82,8 @@ class Foreign(Scalar):
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if data is None and self.is_optional:
             return None
+        if self._literals and repr(data) in self._literals:
+            return self._literals[repr(data)]
         with contextlib.suppress(Exception):  # a validator may raise anything for the wrong form
             return self._adapter.validate_python(data)
         if type(data) is str and data.startswith(("[", "{")):  # as it comes over a connection

@@ -14,7 +14,7 @@ from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError, TryAgain, text_of
-from pyraft_fast.machines._classes.machine import unclaimed_fields
+from pyraft_fast.machines._classes.machine import NothingYet, unclaimed_fields
 from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
 from pyraft_fast.machines._classes.timers import Timer, TimerTable, check_finished, commands_in
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
@@ -349,6 +349,8 @@ class Migration:
                 raise self._transaction.waited
         except (MemoryError, Interrupted, TooManyItems):
             raise
+        except NothingYet:
+            raise CommandError("`migrate` cannot wait: take out its `self.wait`") from None
         except BaseException as error:  # SystemExit too
             kind = type(error).__name__
             raise CommandError(f"`migrate` raised {kind}: {text_of(error)}") from None

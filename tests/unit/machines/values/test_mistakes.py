@@ -4,11 +4,12 @@ from collections import deque
 from dataclasses import dataclass, make_dataclass
 from datetime import date, datetime, timezone
 from decimal import Decimal
+from enum import Enum
 from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
 import pytest
-from msgspec import Struct
+from msgspec import Struct, ValidationError
 from pydantic import ConfigDict, create_model
 
 from pyraft_fast import Machine, Timers, write
@@ -278,3 +279,12 @@ def test_two_keys_that_would_be_stored_as_one_are_refused(kind, key, twin) -> No
     with pytest.raises(CommandError, match="would come back as one"):
         run(lambda m: m.t[1].update({twin: 100}))
     assert run(lambda m: m.t[1] == {key: 250})
+
+
+@pytest.mark.parametrize("values", [{"SOLO": "solo", "GROUP": "group"}, "SOLO GROUP"])
+def test_a_literal_of_a_plain_enum_takes_just_its_member(values) -> None:
+    kind = Enum("Kind", values)
+    form = ValueType(Literal[kind.SOLO], "a field")
+    assert form.fetch(form.keep(kind.SOLO)) is kind.SOLO
+    with pytest.raises((TypeError, ValueError, ValidationError)):
+        form.keep(kind.GROUP)

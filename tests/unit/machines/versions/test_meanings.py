@@ -642,3 +642,11 @@ def test_a_dict_that_keeps_the_old_unit_of_a_converted_class_is_reported() -> No
     assert warning.startswith("m.archive has no converter, but holds Account like t")
     assert forecast(forgetful.store, forgetful.versions, {})["warnings"] == [warning]
     assert not with_archive(account(), "t", "archive").versions.warnings()
+
+
+def test_a_migrate_that_waits_and_stacked_converters_are_named() -> None:
+    body = {"migrate": lambda self, version: self.wait()}
+    with pytest.raises(CommandError, match="`migrate` cannot wait"):
+        release(holding(int, 1), {"t": dict[str, int]}, body).migrate()
+    with pytest.raises(ConfigError, match="has two @converts"):
+        converts("a")(converts("b")(abs))
