@@ -48,21 +48,24 @@ def _check_kept(step: FieldMigration, stored: bytes, new: Any) -> None:
     """A newer caller may have stored a new field through the old class, which kept it unseen."""
     notes = noting()
     step.old.fetch(stored, notes)
-    kept = [*_entries_in(decode(new) if type(new) is bytes else new)]
-    for name, value in _entries_in(decode(stored)) if notes.has_unknown else ():
-        if name in step.unseen and (name, value) not in kept:
-            raise TypeError(
-                f"a newer caller has stored {name!r}, which its parameter's type lacks; declare it "
-                "there with a default, and pass it on"
-            )
+    if not notes.has_unknown:
+        return
+    after = decode(new) if type(new) is bytes else new
+    lost = {*_entries_in(decode(stored), step.unseen)} - {*_entries_in(after, step.unseen)}
+    if lost:
+        raise TypeError(
+            f"a newer caller has stored {min(lost)[0]!r}, which its parameter's type lacks; "
+            "declare it there with a default, and pass it on"
+        )
 
 
-def _entries_in(data: Any) -> Iterator[tuple[Any, Any]]:
+def _entries_in(data: Any, names: frozenset[str]) -> Iterator[tuple[str, str]]:
+    """The fields with these names at any depth, each with the `repr` of its value."""
     if isinstance(data, dict):
-        yield from data.items()
+        yield from ((name, repr(data[name])) for name in names & data.keys())
     if isinstance(data, dict | list):
         for part in data.values() if isinstance(data, dict) else data:
-            yield from _entries_in(part)
+            yield from _entries_in(part, names)
 
 
 def keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any]:

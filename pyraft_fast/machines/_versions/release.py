@@ -153,7 +153,7 @@ class Release:
 
     @cached_property
     def calls(self) -> dict[str, Labels]:
-        """The positions and labels of the parameters of writes, if they take timers or enums."""
+        """The positions and labels of the parameters of writes that take enums, or serve timers."""
         found: dict[str, Labels] = {}
         for name, method in self.shape.methods.items():
             has_enums = any(form.traits.enums for form in method.forms)
