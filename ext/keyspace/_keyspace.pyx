@@ -10,7 +10,8 @@ A `Keyspace` is the dict that handlers see. Its `KeyTracker` has three modes:
 - `copier`, for machines' writes: the same, and containers are handed out as copies.
 - `checks_values`, for a program's write handlers: refuse values that a snapshot cannot restore.
 
-While a thread has reserved the keyspace, no other thread may set or remove anything.
+While a thread has reserved the keyspace, no other thread may set or remove anything, and neither
+may a task or callback that a program has left on that thread's event loop.
 
 A container that was fetched but not changed does not count, because nodes may read keys in
 different orders with the same effect. Replies do not count either: they are not data, and may name
@@ -98,6 +99,8 @@ cdef class KeyTracker:
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.handed`
     cdef unsigned long owner  # the only thread that may change the data, or 0
+    cdef object is_in_programs  # tells whether that thread runs a callback of the program
+    cdef public bint is_applying  # an entry or a snapshot, which saves the call of `is_in_programs`
     cdef bint checks_values  # a program's write handler is running, so `stored` checks them
     cdef StoredContainers stored
     # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
@@ -131,9 +134,10 @@ cdef class KeyTracker:
         self.copies = {}
         self.read_copies = {}
 
-    def reserve(self, bint is_reserved, /):
-        """Let only this thread change the data, or all threads again."""
-        self.owner = PyThread_get_thread_ident() if is_reserved else 0
+    def reserve(self, is_in_programs, /):
+        """Let only this thread change the data, or with None, all threads again."""
+        self.owner = 0 if is_in_programs is None else PyThread_get_thread_ident()
+        self.is_in_programs = is_in_programs
 
     def ask(self, dict asked, /):
         """Track which of these keys this thread touches. None stops the tracking.
@@ -306,6 +310,13 @@ cdef class KeyTracker:
         return (
             self.is_read_only and self.thread == PyThread_get_thread_ident()
         ) or self.is_sealed() or self.is_stranger()
+
+    cdef inline int check_change(self, object what) except -1:
+        if self.refusing() or (
+            self.owner != 0 and not (self.is_applying or self.keeping()) and self.is_in_programs()
+        ):
+            self.refuse(what)
+        return 0
 
     cdef inline bint is_stranger(self) noexcept:
         return self.owner != 0 and self.owner != PyThread_get_thread_ident()
@@ -639,8 +650,7 @@ cdef class Keyspace(GrowingDict):
         """
         if not 0 <= offset <= STRING_BYTES_MAX - len(patch):
             raise ValueError("offset is out of range")
-        if self.tracker.refusing():
-            self.tracker.refuse(key)
+        self.tracker.check_change(key)
         if not pack_unshared(self, key):
             return False
         patch_packed(self, key, offset, patch, as_text)
@@ -667,8 +677,7 @@ cdef class Keyspace(GrowingDict):
 
     def keep(self, key, value, /):
         """Set a key and keep its deadline."""
-        if self.tracker.refusing():
-            self.tracker.refuse(key)
+        self.tracker.check_change(key)
         self.place(key, value)
         if self.tracker.noting():
             self.tracker.write(key)
@@ -742,8 +751,7 @@ cdef class Keyspace(GrowingDict):
     def __setitem__(self, key, value, /):
         cdef KeyTracker tracker = self.tracker
         cdef PyObject* found
-        if tracker.refusing():
-            tracker.refuse(key)
+        tracker.check_change(key)
         if not tracker.noting():
             if is_narrow(<PyObject*> value):
                 self.put(key, value)
@@ -770,8 +778,7 @@ cdef class Keyspace(GrowingDict):
             tracker.touched_keys[key] = True
 
     def __delitem__(self, key, /):
-        if self.tracker.refusing():
-            self.tracker.refuse(key)
+        self.tracker.check_change(key)
         self.drop(key)
         if self.tracker.keeping():
             self.clear_deadline(key)
@@ -785,8 +792,7 @@ cdef class Keyspace(GrowingDict):
             if default is _nothing:
                 raise KeyError(key)
             return default
-        if self.tracker.refusing():
-            self.tracker.refuse(key)
+        self.tracker.check_change(key)
         value = thawed(<object> found) if is_packed(found) else <object> found
         if self.tracker.keeping():
             value = self.handed(key, value)
@@ -799,8 +805,7 @@ cdef class Keyspace(GrowingDict):
 
     def popitem(self, /):
         """As `dict.popitem`."""
-        if self.tracker.refusing():
-            self.tracker.refuse("popitem")
+        self.tracker.check_change("popitem")
         self.stay()  # the entry's position may be reused
         item = dict.popitem(self)
         if is_packed(<PyObject*> item[1]):
@@ -827,7 +832,9 @@ cdef class Keyspace(GrowingDict):
         items = args[0] if len(args) == 1 and type(args[0]) is dict else dict(*args)
         if kwargs:
             items = {**items, **kwargs}
-        if self.tracker.noting() or self.tracker.refusing():
+        if items:
+            self.tracker.check_change(next(iter(items)))
+        if self.tracker.noting():
             for name, item in items.items():
                 self[name] = item
         else:
@@ -840,8 +847,7 @@ cdef class Keyspace(GrowingDict):
 
     def clear(self, /):
         """As `dict.clear`."""
-        if self.tracker.refusing():
-            self.tracker.refuse("clear")
+        self.tracker.check_change("clear")
         if self.tracker.noting():
             self.tracker.clearing(self)
         self.stay()

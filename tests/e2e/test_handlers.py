@@ -16,6 +16,7 @@ from tests.e2e.cluster import PATIENT, Cluster, Node, eventually
 
 PROGRAM = '''
 import ast
+import asyncio
 import time
 
 from pyraft_fast import raft
@@ -95,6 +96,21 @@ def do_inside(node, words):
     return node.get_handler_func("set")(node, ["set", "inner", words[2]])
 
 
+def do_later(node, words):
+    def change():
+        try:
+            node.data.update(later=node.nid) if words[1] == "task" else node.set_ttl("later", 1)
+        except RuntimeError as error:
+            node.request_async("rpush", "refused " + words[1], str(error))
+
+    async def task():
+        change()
+
+    loop = asyncio.get_running_loop()
+    loop.create_task(task()) if words[1] == "task" else loop.call_later(0.01, change)
+    return True
+
+
 def do_slow(node, words):
     time.sleep(float(words[1]))
     return "slept"
@@ -121,6 +137,7 @@ handler["leased"] = [lambda node, words: int(node.check_ttl(words[1])), "r", 1, 
 handler["bad"] = [do_bad, "we", 1, 1]
 handler["inside"] = [do_inside, "we", 1, 2]
 handler["look"] = [do_inside, "r", 1, 2]
+handler["later"] = [do_later, "we", 1, 1]
 handler["slow"] = [do_slow, "we", 1, 1]
 handler["give"] = [lambda node, words: ANSWERS[words[1]], "r", 1, 1]
 handler["change"] = [lambda node, words: ANSWERS[words[1]], "we", 1, 1]
@@ -201,6 +218,16 @@ def wire(port: int, command: bytes, proto: int = 2) -> bytes:
                 return seen + b"(closed)"
             seen += data
         return seen.removesuffix(end)
+
+
+@pytest.mark.parametrize("kind", ["task", "callback"])
+def test_what_a_handler_leaves_on_the_loop_cannot_change_data(shared: Cluster, kind: str) -> None:
+    node = shared.nodes[0]
+    ask(node, "SET", "later", "as it was")
+    ask(node, "LATER", kind)
+    eventually(lambda: ask(node, "LLEN", f"refused {kind}") == 3)
+    assert "send a command instead" in str(ask(node, "LINDEX", f"refused {kind}", 0))
+    assert alike(shared)["later"] == "as it was"
 
 
 def test_a_write_handler_runs_on_every_node_and_a_local_one_on_the_node_asked(

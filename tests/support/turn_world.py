@@ -194,6 +194,7 @@ class World:
         self.on_hold: deque[Any] = deque()
         store = SimpleNamespace(
             channels=Channels(),
+            tracker=SimpleNamespace(),
             changes=SimpleNamespace(tracking=SimpleNamespace(end=id), on_expired={}),
             data={},
             outcome=SimpleNamespace(log=[]),

@@ -17,7 +17,7 @@ cdef Py_ssize_t AT_ONCE_MAX, SIGNATURE_AT
 cdef class Applier:
     cdef public object _system
     cdef public object _host
-    cdef object _store, _data_lock
+    cdef object _store, _data_lock, _tracker
     cdef public object _rows
     cdef public Stopwatch _stopwatch
     cdef public Proposer _proposer

@@ -73,6 +73,7 @@ class Applier:
     ) -> None:  # fmt: skip
         self._system = system
         self._host, self._store, self._data_lock = host, host.store, host.data_lock
+        self._tracker = host.store.tracker
         self._rows = rows
         self._stopwatch: Stopwatch = rows.stopwatch
         self._proposer = proposer
@@ -175,7 +176,7 @@ class Applier:
         ops = self.ops = self._own(head) if head.incarnation == self.incarnation else None
         self.index = head.index  # the rng is seeded from it
         self._begin_digest(self.index)
-        self.applying = True
+        self.applying = self._tracker.is_applying = True
         self._stopwatch.start()
         try:
             with self._data_lock:
@@ -189,7 +190,7 @@ class Applier:
                 if result_header is not None:
                     self.results.end()
         finally:
-            self.applying = False
+            self.applying = self._tracker.is_applying = False
         count = head.count - (result_header is not None)
         self.commands += count
         self.commands_total += count
@@ -525,8 +526,10 @@ class Applier:
     def _load_slice(self, store: Store, items: list[Item]) -> None:
         """Store a list of small items, and clear the list."""
         with self._host.data_lock:
+            self._tracker.is_applying = True  # the node halts if this fails
             for key, code, value, deadline_ms in items:
                 store.load_item(key, code, value, deadline_ms)
+            self._tracker.is_applying = False
         items.clear()
 
     def _take_over(self, meta: Meta) -> None:

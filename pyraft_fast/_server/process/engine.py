@@ -46,6 +46,7 @@ from pyraft_fast._server.link import child
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import NOBODY, Members
 from pyraft_fast._server.process import forks, node_status, startup, usage
+from pyraft_fast._server.process.loop_callers import is_in_programs
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
 from pyraft_fast._server.process.service import NodeService
@@ -332,7 +333,7 @@ class Engine:
         asyncio.set_event_loop(loop)
         run_greenlets(loop)
         self._ident = threading.get_ident()
-        self._host.store.tracker.reserve(True)
+        self._host.store.tracker.reserve(partial(is_in_programs, Engine._run.__code__))
         try:
             while not service.stopped.done():
                 try:
@@ -345,7 +346,7 @@ class Engine:
         finally:
             asyncio.set_event_loop(None)
             loop.close()
-            self._host.store.tracker.reserve(False)
+            self._host.store.tracker.reserve(None)
             self._ident = 0
             self._ended.set()
             self._refuse_calls()  # from now on `submit` sees `_ended` and refuses calls itself
@@ -399,7 +400,7 @@ class Engine:
     def forked(self) -> None:
         """In a forked child: release the copies of the node's descriptors."""
         self._loop = None
-        self._host.store.tracker.reserve(False)
+        self._host.store.tracker.reserve(None)
         if not self.in_loop():
             self._ident = 0  # a new thread may get the same id
         self._release_resources()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import traceback
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
@@ -32,6 +31,7 @@ from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, 
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.process.groups import GroupReplica
+from pyraft_fast._server.process.loop_callers import has_escaped_ours
 from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
@@ -115,7 +115,7 @@ class NodeService:
         The program's own callbacks and tasks, which a handler may have scheduled, are only logged.
         """
         loop.default_exception_handler(context)
-        if "exception" in context and _is_ours(context["exception"]):
+        if "exception" in context and has_escaped_ours(context["exception"]):
             self.crash(context["exception"])
 
     def crash(self, error: BaseException) -> None:
@@ -294,16 +294,3 @@ class NodeService:
             self.startup_access.save()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)
-
-
-def _is_ours(error: BaseException) -> bool:
-    """Whether the callback from which an exception has escaped belongs to this package.
-
-    A program may schedule one of our methods too, as in `call_later(1, self.held.pop, key)`.
-    """
-    for frame, _ in traceback.walk_tb(error.__traceback__):
-        package, _dot, module = str(frame.f_globals.get("__name__")).partition(".")
-        if package not in ("asyncio", "uvloop"):
-            is_called_by_programs = module.startswith(("machines.", "node", "ready.", "client."))
-            return package == "pyraft_fast" and (not is_called_by_programs or "_versions" in module)
-    return False

@@ -383,12 +383,16 @@ class FakeNode:
         raise AttributeError(name)
 
     def in_loop(self, action: Callable[[], Any]) -> Any:
-        """Run something in the serving loop and wait for it."""
+        """Run something in the serving loop and wait for it. It may change the data."""
         loop = self.engine._loop
         assert loop is not None
 
         async def run() -> Any:
-            return action()
+            self.store.tracker.is_applying = True
+            try:
+                return action()
+            finally:
+                self.store.tracker.is_applying = False
 
         return asyncio.run_coroutine_threadsafe(run(), loop).result(10)
 
