@@ -82,7 +82,7 @@ class CallSupervisor:
         self._pid = os.getpid()
         self._is_forked = False  # by the write that is running
         self._stuck_reads: dict[str, tuple[CallId, float]] = {}  # by node, with their expiry
-        self._crashed_reads: dict[str, CallId] = {}  # by node
+        self._crashed_reads: dict[str, tuple[CallId, bool]] = {}  # by node; was it stuck, too?
         executor.dry_run, executor.run_read = self._dry_run, self._run_read
 
     def open(self) -> None:
@@ -142,11 +142,13 @@ class CallSupervisor:
 
     def _report(self, nid: str, call: call_mark.RunningCall) -> None:
         is_read = bool(call.command and not call.limit_ms)
+        if call.command:
+            self._note_silent_nodes()
         self._stuck_reads.pop(nid, None)
-        if is_read and call.ran_ms >= STUCK_READ_MS:
-            self._stuck_reads[nid] = call[:2], self._system.monotonic() + REPORT_SECONDS_MAX
         if is_read and call.has_crashed:
-            self._crashed_reads[nid] = call[:2]
+            self._crashed_reads[nid] = call[:2], call.ran_ms >= STUCK_READ_MS
+        elif is_read and call.ran_ms >= STUCK_READ_MS:
+            self._stuck_reads[nid] = call[:2], self._system.monotonic() + REPORT_SECONDS_MAX
         if call.has_crashed and self._is_log_due():
             self._host.log_warn(
                 f"node {nid} ended while it ran {call.command}; that call will be tried in a "
@@ -157,6 +159,12 @@ class CallSupervisor:
             self._host.log_warn(f"{call.command} has run for {seconds} s on node {nid}")
         if not is_read:
             self.suspects.report(nid, call)
+
+    def _note_silent_nodes(self) -> None:
+        """A node that was stuck in a read, and has not reported its end, was probably killed."""
+        now = self._system.monotonic()
+        for nid in [nid for nid, (_, expiry) in self._stuck_reads.items() if expiry <= now]:
+            self._crashed_reads[nid] = self._stuck_reads.pop(nid)[0], True
 
     def second_passed(self) -> None:
         """Repeat the verdicts, for nodes that have restarted or missed them."""
@@ -238,11 +246,8 @@ class CallSupervisor:
             checksum = crc32(packb(words[1:]))
         except CommandError:  # Python objects, which no client has sent
             return run.read(words)
-        for nid, (call_id, expiry) in self._stuck_reads.items() if self._stuck_reads else ():
-            if call_id == (run.name, checksum) and self._system.monotonic() < expiry:
-                raise _stuck(run.name, nid)
-        if self._crashed_reads and (run.name, checksum) in self._crashed_reads.values():
-            self._try_read(run, words, (run.name, checksum))
+        if self._stuck_reads or self._crashed_reads or self.suspects.known:
+            self._check_read(run, words, (run.name, checksum))
         self._serial += 1
         LAYOUT.pack_into(self._mark, 0, 0, 0, 0, checksum, run.name.encode(), self._serial)
         try:
@@ -332,23 +337,42 @@ class CallSupervisor:
             self.suspects.acquit(call_id)
         return result
 
-    def _try_read(self, run: Any, words: list[Any], call_id: CallId) -> None:
-        """Raise CommandError if a read crashes a child too. Otherwise its node was just killed."""
+    def _check_read(self, run: Any, words: list[Any], call_id: CallId) -> None:
+        """Raise if a read that has cost a node fails in a child too. Otherwise it is innocent."""
 
         def read(words: list[Any]) -> bytes:
             with suppress(Exception):
                 run.read(words)
             return b""
 
-        with suppress(OSError):  # no child, or a timeout: neither proves anything
+        self._note_silent_nodes()
+        for nid, (stuck, _) in self._stuck_reads.items():
+            if stuck == call_id:
+                raise _stuck(run.name, nid)
+        lost = {nid: one[1] for nid, one in self._crashed_reads.items() if one[0] == call_id}
+        is_guilty = self.suspects.is_endless(call_id)
+        if not (lost or is_guilty):
+            return
+        try:
             start = self._system.start_sandbox
             with closing(start(read, [words], ENDLESS_LIMIT_SECONDS)) as child:
-                try:
-                    child.run(0, ENDLESS_LIMIT_SECONDS)
-                except ChildProcessError as error:
-                    raise CommandError(f"{run.name} crashed its process ({error})") from None
-        for nid in [nid for nid, one in self._crashed_reads.items() if one == call_id]:
+                child.run(0, ENDLESS_LIMIT_SECONDS)
+        except ChildProcessError as error:
+            raise CommandError(f"{run.name} crashed its process ({error})") from None
+        except OSError as error:  # no child proves nothing, and nor does a timeout by itself
+            if isinstance(error, TimeoutError) and any(lost.values()) and not is_guilty:
+                is_guilty = True
+                self.suspects.convict(call_id, is_endless=True)
+                self.second_passed()
+        else:
+            is_guilty = False
+        for nid in lost:
             del self._crashed_reads[nid]
+        if is_guilty:
+            raise CommandError(
+                f"{run.name} did not finish within {ENDLESS_LIMIT_SECONDS:g} s, which is its limit "
+                "for a while because the same call hung on another node"
+            )
 
     def _close_sandbox(self) -> None:
         if self._sandbox is not None:

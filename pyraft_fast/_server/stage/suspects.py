@@ -131,6 +131,11 @@ class Suspects:
             return Trial(seconds_max, True)
         return Trial(QUICK_LIMIT_SECONDS, False) if found else None
 
+    def is_endless(self, call_id: CallId) -> bool:
+        """Whether this very call has lately reached its limit."""
+        suspect = self.known.get(call_id)
+        return bool(suspect and suspect.is_endless and suspect.covers_command(self._monotonic()))
+
     def guilty_commands(self) -> list[str]:
         """The commands whose calls are all isolated now."""
         now, known = self._monotonic(), [*self.known.items()]  # any thread may ask

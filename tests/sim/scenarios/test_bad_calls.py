@@ -119,8 +119,12 @@ def test_an_endless_read_costs_one_node_wherever_it_is_sent_again(cluster):
     assert lost(cluster) == [first]
     first.kill()
     cluster.run(2)
-    cluster.client(others[0]).send("photos.measure", "hang")
-    cluster.run_until(lambda: others[0].is_paused)  # the refusal has ended with its cause
+    first.start()
+    cluster.run(2)
+    for node in cluster.nodes * 2:
+        assert "did not finish" in cluster.client(node).send("photos.measure", "hang").error
+        assert cluster.client(node).call("photos.measure", "") == 1
+    assert not lost(cluster)
 
 
 def test_an_endless_validator_costs_one_node_wherever_its_call_is_sent_again(cluster):
