@@ -35,11 +35,12 @@ WARN_SECONDS: Final = 600.0  # between warnings
 
 
 class DiskUsage(NamedTuple):
-    """Sizes in bytes: free space, the newest snapshot, and the snapshot being written."""
+    """Sizes in bytes: free space, the newest snapshot, the one being written, and the others."""
 
     free: int
     newest: int
     written: int
+    others: int
 
 
 class RoomHost(Protocol):
@@ -66,7 +67,7 @@ class DiskSpace:
         self._folder = folder
         self._nid = nid
         self._loop = asyncio.get_running_loop()
-        self._found = DiskUsage(ENDLESS_BYTES, 0, 0)
+        self._found = DiskUsage(ENDLESS_BYTES, 0, 0, 0)
         self._is_measuring = False
         self._measured_at = -1  # the last log index at the previous check
         self._is_full = False  # the log has run out of space since that check
@@ -113,11 +114,16 @@ class DiskSpace:
             )
             job.add_done_callback(self._on_measured)
 
+    def snapshot_taken(self, index: int) -> None:
+        """Keep the room that the older snapshot frees, which a log that catches up would take."""
+        self._wal.leave(max(self._found.newest, self._found.written), index + 1)
+        self._measured_at = -1
+
     def _on_measured(self, job: asyncio.Future[DiskUsage]) -> None:
         self._is_measuring = False
         if job.cancelled() or job.exception() is not None:
             return  # the log writer will notice a broken disk
-        free, newest, written = self._found = job.result()
+        free, newest, written, others = self._found = job.result()
         is_full, self._is_full = self._is_full, False
         snapshot = self._driver.snapshot
         first = 1 if snapshot is None else snapshot.index + 1  # the first entry not in it
@@ -128,8 +134,8 @@ class DiskSpace:
             self._wal.leave(max(need - written, 0))
         elif free >= need:
             self._wal.leave(newest, first)
-        elif free >= newest and self._may_fit(first):
-            self._wal.leave(free)
+        elif free + others >= newest and self._may_fit(first):  # the others are about to go
+            self._wal.leave(free + others)
         else:
             self._wal.leave(0)
         if self._is_short:
@@ -183,9 +189,12 @@ class DiskSpace:
 
 def _measure(disk: Disk, folder: str, nid: str, newest: str) -> DiskUsage:
     """Measure the disk. Runs in a thread, and raises OSError."""
-    temporary = names.temporary_snapshots(disk.listdir(folder), nid)
+    listed = disk.listdir(folder)
+    temporary = names.temporary_snapshots(listed, nid)
     written = sum(max(_size(disk, names.joined(folder, name)), 1) for name in temporary)
-    return DiskUsage(disk.free_bytes(folder), _size(disk, newest) if newest else 0, written)
+    paths = [names.joined(folder, found.name) for found in names.snapshots(listed, nid)]
+    others = sum(_size(disk, path) for path in paths if path != newest)
+    return DiskUsage(disk.free_bytes(folder), _size(disk, newest) if newest else 0, written, others)
 
 
 def _size(disk: Disk, path: str) -> int:

@@ -576,6 +576,7 @@ class Driver:
             self._damaged = ""
             self._host.log(logging.INFO, f"snapshot of index {index} taken: {path}")
             self.snapshot_fetcher.serve()
+            self.disk_space.snapshot_taken(index)
         self.drop_old_files()
 
     def drop_old_files(self) -> None:
@@ -597,9 +598,11 @@ class Driver:
         return publisher.published >= self.raft.log.commit and not publisher.is_blocked
 
     def _is_better_snapshot(self, index: int, term: int) -> bool:
-        """Whether a snapshot matches our log and is newer than ours, or replaces a damaged one."""
-        known = self.snapshot
-        is_old = known is not None and index < known.index + (known.path != self._damaged)
+        """Whether a snapshot matches our log and is no older than ours.
+
+        One of the same index counts, or both would be kept: ours, and the newest by its name.
+        """
+        is_old = self.snapshot is not None and index < self.snapshot.index
         return not is_old and self.raft.log.term(index) == term
 
     def _keep_from(self, index: int) -> int:

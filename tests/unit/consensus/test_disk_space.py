@@ -28,6 +28,7 @@ class World:
         self.left: tuple[int, ...] = ()
         self.asked = self.dropped = self.handed_over = 0
         self.lines: list[str] = []
+        self.older: list[str] = []
         self.last = 100
         self.loop = HandLoop()
         monkeypatch.setattr(asyncio, "get_running_loop", lambda: self.loop)
@@ -74,7 +75,7 @@ class World:
         return self.free * MIB
 
     def listdir(self, folder: str) -> list[str]:
-        return ["raft_1_1700_60.dat.tmp"] if self.written else []
+        return ["raft_1_1700_60.dat.tmp"] * bool(self.written) + self.older
 
     def open(self, path: str, writable: bool = False) -> int:
         return self.written if path.endswith(".tmp") else self.newest
@@ -142,6 +143,18 @@ def test_the_log_leaves_what_the_next_snapshot_needs(make: Make) -> None:
     world.written = 30
     world.check()
     assert world.left == (110, 0)
+
+
+def test_the_log_does_not_take_the_room_of_a_snapshot_that_is_being_deleted(make: Make) -> None:
+    world = make(8, 48, 38)
+    world.older = ["raft_1_1600_40.dat"]
+    world.check()
+    assert world.left == (46, 0)
+    world.written = 60
+    world.check()
+    assert world.left == (26, 0)
+    world.keeper.snapshot_taken(70)
+    assert world.left == (60, 71), "at once, since the next check is a second away"
 
 
 def test_a_log_without_room_waits_while_a_snapshot_is_written_and_not_for_ever(make: Make) -> None:

@@ -126,7 +126,7 @@ def test_snapshots_of_the_same_entry_do_not_pile_up(tmp_path: Path) -> None:
             path = snapshot_path(str(tmp_path), "1", time_ms, index)
             Path(path).touch()
             driver.snapshot_taken(path, index, term)
-        await until(lambda: len(list(tmp_path.iterdir())) <= 3)
-        assert os.path.exists(driver.snapshot_place().path)
+        await until(lambda: len(list(tmp_path.iterdir())) <= 2)
+        assert os.path.exists(path) and driver.snapshot_place().path == path
 
     with_driver(tmp_path, test)

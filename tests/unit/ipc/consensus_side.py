@@ -159,7 +159,7 @@ class Chief(Driver):
     def __init__(self, process: Process, log: Log, snapshot: SnapshotFile | None) -> None:
         quiet: Any = SimpleNamespace(
             asked=idle, show=idle, turn=idle, submit=idle, is_gathering=False, want=idle, log=idle,
-            link_up=idle, indexes=list, callers=dict,
+            link_up=idle, indexes=list, callers=dict, snapshot_taken=idle,
             now=lambda: 0, serve=idle, arrived=idle, slept=0, listen=idle,
             compact=idle, snapshots_kept=2, tail_bytes=0, tail_bytes_max=0,
             prune=process.files.prune, begin_of_last=lambda _, index: self._tail(index),
