@@ -13,7 +13,7 @@ import asyncio
 from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._ipc.readiness import DISK_STUCK, Candidacy, ReadinessReport
+from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, Candidacy, ReadinessReport
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.shard.shard import Shard
 
@@ -41,6 +41,7 @@ class Readiness:
         self._unanswered = 0  # seconds without a status of consensus
         self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
         self._commit = 0  # a second ago
+        self._uncommitted = 0  # seconds in which that has stayed behind its log, and not moved
         self._writing_after = -1  # the number of writes to the log by then, if another was pending
         self._starved = 0  # seconds in which its log has lacked committed entries, and not grown
         self._disputed_seconds = 0
@@ -57,6 +58,11 @@ class Readiness:
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""
+        is_held_up = self._uncommitted >= STUCK_SECONDS
+        return self.own_reason() or ("no majority stores new entries" if is_held_up else "")
+
+    def own_reason(self) -> str:
+        """The other nodes hear only of these, or they could not replace the member at fault."""
         if self._gate.closed is not None:
             return str(self._gate.closed)
         if stuck := self._why_stuck():
@@ -97,7 +103,7 @@ class Readiness:
             return "the node's consensus process does not answer"
         if self._unsynced < STUCK_SECONDS:
             return ""
-        return "the node's disk is full" if self._is_disk_full else DISK_STUCK
+        return DISK_FULL if self._is_disk_full else DISK_STUCK
 
     def why_stuck_for(self, seconds: int) -> str:
         """Name the disk or the consensus process if it has been stuck for that long."""
@@ -167,7 +173,9 @@ class Readiness:
         self._writing_after = writing_after
         eased = max(0, min(self._unsynced - 1, STUCK_SECONDS))  # one good second is not enough
         self._unsynced = self._unsynced + 1 if is_late else eased
-        self._commit = status.get("commit", 0)
+        commit, before = status.get("commit", 0), self._commit
+        self._uncommitted = self._uncommitted + 1 if before == commit < last else 0
+        self._commit = commit
         self._starved = self._starved + 1 if self._stable == last < self._target else 0
         self._disputed_seconds = self._disputed_seconds + 1 if self._disputed() else 0
         self._stable, self._unanswered = stable, 0
@@ -201,7 +209,7 @@ class Readiness:
 
     def report(self) -> None:
         """Tell the other nodes if readiness or fitness has changed."""
-        is_ready = not self.why_not()
+        is_ready = not self.own_reason()
         follows = self._roles.current.leader_nid not in ("", self._host.nid)
         if self._link.process is None or not (follows or len(self._applier.members.members) > 1):
             return

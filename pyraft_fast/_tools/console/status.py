@@ -12,7 +12,7 @@ from typing import Any, Final, TextIO
 from pyraft_fast._commands.admin.info import DOWN_MS
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
-from pyraft_fast._ipc.readiness import DISK_STUCK
+from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
@@ -94,11 +94,23 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     for one in status["members"]:
         address = one["address"]
         _correct(status, one, infos.get(address, {}), address in given, info["raft_ready"] != "1")
-    for other, theirs in () if groups else listed.items():
-        if _standing(theirs)[1] and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
-            status["problems"].append(f"{other} belongs to another cluster, and has other data")
-            status["health"] = status["health"].replace("healthy", "degraded")
+    for problem in () if groups else _outsiders(named, listed, member, info):
+        status["problems"].append(problem)
+        status["health"] = status["health"].replace("healthy", "degraded")
     return status
+
+
+def _outsiders(
+    named: ParsedAddresses, listed: dict[str, Info], member: Address, info: Info
+) -> Iterator[str]:
+    """Listed nodes outside the cluster of `member`, which may have lost its files and be new."""
+    for other, theirs in listed.items():
+        if _standing(theirs)[1] and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
+            yield f"{other} belongs to another cluster, and has other data"
+    is_alone = info["raft_role"] == "leader" and not any(_listed(info, "raft_peer"))
+    for other in map(str, named.members) if is_alone else ():
+        if other != str(member) and not listed.get(other):
+            yield f"{other} does not answer, and is no member: {member} is a cluster of its own"
 
 
 def _correct(
@@ -178,8 +190,8 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
 
 
 def _needs_stuck(infos: dict[str, Info]) -> bool:
-    """Whether the voters that are up lack a majority without those whose disks are stuck."""
-    stuck = [info for info in infos.values() if info.get("raft_unready") == DISK_STUCK]
+    """Whether the voters that are up lack a majority without those whose disks take nothing."""
+    stuck = [info for info in infos.values() if info.get("raft_unready") in (DISK_STUCK, DISK_FULL)]
     if not stuck:
         return False
     voters = {*stuck[0]["raft_voters"].split(",")}

@@ -111,7 +111,7 @@ def test_a_follower_that_is_not_ready_has_another_one_take_over(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader, (node, other) = cluster.leader(), cluster.followers()
-    monkeypatch.setattr(node.service.readiness, "why_not", lambda: "too many writes are queued")
+    monkeypatch.setattr(node.service.readiness, "own_reason", lambda: "too many writes are queued")
     client = cluster.client(node)
     cluster.run(1)
     cluster.pause(leader, which="serving")

@@ -150,8 +150,9 @@ def test_a_leader_whose_slow_disk_is_needed_stays_and_is_reported(cluster: Clust
     info = cluster.client(leader).info()
     add_problems(status := summarize(info, "", []), {"": info})
     assert status["health"] == "unavailable"
+    assert cluster.follower().info["unready"] == "no majority stores new entries"
     leader.disk_delay = (0.001, 0.001)
-    cluster.run_until(lambda: leader.is_ready)
+    cluster.run_until(lambda: leader.is_ready and cluster.follower().is_ready)
     assert leader.raft.is_leader and leader.raft.term == term
 
 

@@ -255,7 +255,8 @@ def test_status_does_not_trust_the_view_of_a_node_that_is_not_ready(monkeypatch:
     assert states == ["not ready", "not ready", "down"]
 
 
-def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any) -> None:
+@pytest.mark.parametrize("why", [status.DISK_STUCK, status.DISK_FULL])
+def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any, why: str) -> None:
     def ask(named: Any, member: Any, *words: Any) -> str:
         if member.port == 3:
             raise NoAnswer
@@ -263,7 +264,7 @@ def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any) -> 
         return (
             f"raft_node_id:{nid}\nraft_ready:{int(not is_stuck)}\nraft_term:2\nraft_cluster_id:7\n"
             f"raft_role:leader\nraft_voters:{nid}\nraft_leader_id:{nid}\nraft_leader_addr:\n"
-            f"cluster_enabled:1\nraft_unready:{status.DISK_STUCK * is_stuck}"
+            f"cluster_enabled:1\nraft_unready:{why * is_stuck}"
         )
 
     addresses = ["127.0.0.1:2", "127.0.0.1:3"]
@@ -274,7 +275,7 @@ def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any) -> 
     monkeypatch.setattr(status, "_groups", lambda *_: [group])
     found = status.fetch(named)
     assert (found["health"], group["down"]) == ("unavailable", ["127.0.0.1:3"])
-    assert found["problems"] == [f"127.0.0.1:2 is not ready: {status.DISK_STUCK}"]
+    assert found["problems"] == [f"127.0.0.1:2 is not ready: {why}"]
 
 
 def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> None:
@@ -296,9 +297,18 @@ def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> No
     assert found["problems"] == ["127.0.0.1:1 is not ready: no leader"]
 
 
-@pytest.mark.parametrize("ready", [{1, 2}, {1}])
-def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch: Any, ready) -> None:
+@pytest.mark.parametrize(
+    ("ready", "up", "problem"),
+    [
+        ({1, 2}, {1, 2}, "belongs to another cluster, and has other data"),
+        ({1}, {1, 2}, "belongs to another cluster, and has other data"),
+        ({1}, {1}, "does not answer, and is no member: 127.0.0.1:1 is a cluster of its own"),
+    ],
+)
+def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch, ready, up, problem):
     def ask(named: Any, member: Any, *words: Any) -> str:
+        if member.port not in up:
+            raise RaftException("connection refused")
         fields = ("node_id", "voters", "leader_id", "cluster_id", "term")
         lines = [f"raft_ready:{int(member.port in ready)}", "raft_role:leader", "raft_leader_addr:"]
         return "\n".join(lines + [f"raft_{name}:{member.port}" for name in fields])
@@ -308,4 +318,4 @@ def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch: Any,
     monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
     found = status.fetch(named)
     assert found["health"] == "degraded"
-    assert found["problems"] == ["127.0.0.1:2 belongs to another cluster, and has other data"]
+    assert found["problems"] == [f"127.0.0.1:2 {problem}"]
