@@ -6,6 +6,7 @@ import contextlib
 import operator
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
+from copy import deepcopy
 from enum import Enum
 from functools import cached_property, partial, reduce
 from typing import Any, Final, get_args
@@ -229,12 +230,15 @@ class Model(PydanticCodec):
             given = msgspec.convert(data[GIVEN], list[str])
             made.model_fields_set.update(own.get(name, name) for name in given)
         if self.cls.__pydantic_post_init__:  # it sets private attributes, which are not stored
-            derived = made.model_copy(deep=True)
+            copies: dict[int, Any] = {}
+            deepcopy(fields, copies)
+            derived = deepcopy(made, dict(copies))
             try:
                 derived.model_post_init(None)
             except Exception as error:  # it checks new values, not stored ones
                 records.warn_underived(self.cls, error)
-            object.__setattr__(made, "__pydantic_private__", derived.__pydantic_private__)
+            private = records.point_back(derived.__pydantic_private__, copies, self.cls.__module__)
+            object.__setattr__(made, "__pydantic_private__", private)
         return made
 
 

@@ -7,8 +7,9 @@ import copy
 import dataclasses
 import dis
 import inspect
+import operator
 import traceback
-from collections import Counter, abc, defaultdict, deque
+from collections import Counter, OrderedDict, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
 from functools import cache, partial
@@ -41,6 +42,7 @@ CONSTANT_FACTORIES: Final = (
     list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool, Decimal, deque,
     Counter, defaultdict,
 )  # fmt: skip
+DERIVED_DEPTH_MAX: Final = 5  # containers around a reference to a field; this also ends cycles
 _WARNED: Final[WeakSet[Any]] = WeakSet()
 _UNDERIVED: Final[WeakSet[Any]] = WeakSet()
 logger = get_logger(__name__)
@@ -314,14 +316,42 @@ def may_assign(cls: Any, hook: Any, fields: set[str]) -> bool:
 
 def _rebuild_derived(cls: Any, derive: Any, fields: dict[str, Any]) -> Any:
     """Attributes that are not fields are not stored. The hook derives them from a copy."""
-    made = new_object(cls, copy.deepcopy(fields))
+    copies: dict[int, Any] = {}
+    made = new_object(cls, copy.deepcopy(fields, copies))
     try:
         derive(made)
     except Exception as error:  # it checks new values, not stored ones
         warn_underived(cls, error)
     for name, value in fields.items():
         object.__setattr__(made, name, value)
+    attributes = getattr(made, "__dict__", {})
+    derived = {name: attributes[name] for name in attributes.keys() - fields.keys()}
+    attributes.update(point_back(derived, copies, cls.__module__))
     return made
+
+
+def point_back(derived: Any, copies: dict[int, Any], module: str) -> Any:
+    """Let what a hook has derived from copies refer to their originals; `copies` is the memo.
+
+    Otherwise `course.by_name["ann"].paid += 5` would change a copy of `course.climbers[0]`.
+    Containers and instances of the classes in `module` are changed in place.
+    """
+    replaced = {id(copies[id(one)]): one for one in copies.get(id(copies), ())}
+
+    def visit(value: Any, depth: int) -> Any:
+        if id(value) in replaced or not depth:
+            return replaced.get(id(value), value)
+        if type(value) is tuple:
+            items = tuple(visit(item, depth - 1) for item in value)
+            return value if all(map(operator.is_, items, value)) else items
+        parts = getattr(value, "__dict__", value) if type(value).__module__ == module else value
+        if type(parts) in (dict, defaultdict, OrderedDict, list, deque):
+            for at, item in [*(parts.items() if isinstance(parts, dict) else enumerate(parts))]:
+                if (found := visit(item, depth - 1)) is not item:
+                    parts[at] = found
+        return value
+
+    return visit(derived, DERIVED_DEPTH_MAX) if len(replaced) > 1 else derived
 
 
 def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:

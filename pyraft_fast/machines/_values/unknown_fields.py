@@ -10,7 +10,8 @@ fetches. An object that it stores gets those of the first of these that exists:
 3. an object of its class with equal known fields, which the value no longer has, as after a copy.
    If there are several, it must be part of the original of the record around it, or be of the same
    item, or share its very strings while the next one with other unknown fields does not. An item
-   that stays in its dict is not taken for the original of one with only flags and small numbers.
+   that stays in its dict is not taken for the original of one with only flags and small numbers;
+4. an equal object that the value still has, if the two share their very strings.
 
 Its position in a list counts for nothing. If Ann leaves, Bob must not inherit her `is_admin`.
 """
@@ -219,6 +220,8 @@ class UnknownFields:
             if not self._has_lost_twin(record, near, alike):
                 return near[0]
             free = near
+        if not free:  # as after `parcels.append(copy(parcels[0]))`
+            free = [one for one in alike if one.unknown and one.is_original_of(record)]
         copied = next((one for one in free if one.may_be_copied_to(record)), None)
         rival = copied and next((one for one in free if one.data != copied.data), None)
         if copied is None or (rival and rival.may_be_copied_to(record)):

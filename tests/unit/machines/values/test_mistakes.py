@@ -10,7 +10,7 @@ from uuid import UUID
 
 import pytest
 from msgspec import Struct, ValidationError
-from pydantic import ConfigDict, create_model
+from pydantic import BaseModel, ConfigDict, create_model
 
 from pyraft_fast import Machine, Timers, write
 from pyraft_fast.errors import CommandError, ConfigError
@@ -288,3 +288,39 @@ def test_a_literal_of_a_plain_enum_takes_just_its_member(values) -> None:
     assert form.fetch(form.keep(kind.SOLO)) is kind.SOLO
     with pytest.raises((TypeError, ValueError, ValidationError)):
         form.keep(kind.GROUP)
+
+
+@dataclass
+class Climber:
+    paid: int
+
+
+@dataclass
+class Course:
+    climbers: list[Climber]
+
+    def __post_init__(self):
+        self._ways = self.climbers, dict(enumerate(self.climbers))
+        self.climbers.reverse()
+
+
+class CourseModel(BaseModel):
+    climbers: list[Climber]
+    _ways: list = []
+
+    def model_post_init(self, _):
+        self._ways.extend([self.climbers, dict(enumerate(self.climbers))])
+
+
+@pytest.mark.parametrize("kind", [Course, CourseModel])
+def test_a_change_through_a_derived_attribute_is_stored(kind) -> None:
+    def pay(m):
+        listed, numbered = m.t["a"]._ways
+        numbered[0].paid += 5
+        listed.append(Climber(9))
+
+    run = Bench(machine({"t": dict[str, kind]}))
+    run(lambda m: m.t.update(a=kind(climbers=[Climber(1)])))
+    run(pay)
+    run(pay)
+    assert run(lambda m: [one.paid for one in m.t["a"].climbers]) == [11, 9, 9]

@@ -496,6 +496,16 @@ def test_a_copy_never_gets_the_fields_of_its_deleted_twin(caplog, known, gone, l
     assert ("has lost" in caplog.text) == (left == [""])
 
 
+def test_a_copy_beside_its_original_gets_its_unknown_fields() -> None:
+    old, new, _ = two_releases([("what", str)])
+    first = Bench(machine({"t": dict[str, list[new]]})).migrate()
+    first(lambda m: m.t.update(a=[new("acid", "m1"), new("acid", "m2")]))
+    second = Bench(machine({"t": dict[str, list[old]]}), before=first)
+    second(lambda m: m.t["a"].extend([deepcopy(m.t["a"][1]), old("acid")]))
+    third = Bench(machine({"t": dict[str, list[new]]}), before=second)
+    assert third(lambda m: [line.owner for line in m.t["a"]]) == ["m1", "m2", "m2", ""]
+
+
 def test_only_a_copy_gets_the_unknown_fields_of_another_item() -> None:
     old, new, first = two_releases([("plan", str)])
     first(lambda m: m.t.update(a=new("free", "ann")))
