@@ -25,6 +25,7 @@ METERED_COMPARISONS: Final = 6  # a script is charged for comparing long strings
 TRIMMED_LAG: Final = 6  # a group's lag leaves out entries that were trimmed before it read them
 REMOVED_FIELDS: Final = 6  # the catalog remembers the removed fields whose data stay
 TIMER_CALLS: Final = 6  # it also remembers the parameters of the writes that timers may call
+RENUMBERED_CALLS: Final = 6  # `since` does not cover a version whose enums have other numbers
 CLOCK_SET_BACK: Final = 6  # Schedule goes on after the clock is corrected
 REPLACED_RUNS: Final = 6  # `Schedule.done` of a replaced run leaves its replacement alone
 UNTAKEN_JOBS: Final = 6  # `Queue.done` can remove a job that nobody has taken

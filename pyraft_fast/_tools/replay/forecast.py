@@ -28,7 +28,7 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         if not lineage.entry.version and not lineage.version:
             changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
         removals, notes = _evolution(lineage)
-        notes += lineage.newest.misread_calls(lineage.entry)
+        notes += lineage.misread_calls()
         generated = (
             f"{lineage.name} has a new field with a generated default, so reads of old items get "
             "TRYAGAIN until all have it. If they may share one value, use `Stored(missing=...)`"

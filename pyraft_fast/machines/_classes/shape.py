@@ -77,7 +77,7 @@ class Method(NamedTuple):
     since: int  # the first version of the machine in which it has this meaning
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
     is_internal: bool
-    skipped: tuple[range, ...]  # later versions that `since` does not cover; see `_skipped`
+    skipped: tuple[range, ...]  # versions that `since` does not cover; see `_skipped`
 
     def serves(self, version: int) -> bool:
         """Whether it has the same meaning in a version, which is not above that of its class."""
@@ -91,7 +91,19 @@ class Method(NamedTuple):
     @property
     def pinned(self) -> str:
         """The name for a call that must have this meaning or be refused."""
-        return f"{self.name}@{self.since}"
+        first = self.since
+        while not self.serves(first):
+            first += 1
+        return f"{self.name}@{first}"
+
+    @property
+    def numbers(self) -> dict[str, set[int]]:
+        """The numbers by which the members of its enums are sent, by their names."""
+        found: dict[str, set[int]] = defaultdict(set)
+        for cls in {cls for form in (*self.forms, self.answer) for cls in form.traits.enums}:
+            for name, member in cls.__members__.items():
+                found[name] |= {member.value} if isinstance(member.value, int) else set()
+        return found
 
     @property
     def least(self) -> int:
@@ -553,10 +565,32 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     since = version if command.since is None else command.since
     if type(since) is not int or not 1 <= since <= version:
         raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
-    return Method(
+    method = Method(
         called, command.method, command.is_write, command.waits, command.grows, tuple(parameters),
         more, answer, signature, since, tuple(keywords), command.is_internal, _skipped(kind, name),
     )  # fmt: skip
+    return _unless_renumbered(kind, name, method) if since < version else method
+
+
+def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method:
+    """Keep `since` from serving a version whose CELLO would arrive as VIOLA."""
+    classes, numbers, last, member = [kind], method.numbers, 0, ""
+    for later in classes if numbers else ():
+        earlier = (cls for cls in later.machine_earlier if hasattr(cls, "machine_version"))
+        classes += [cls for cls in earlier if cls not in classes]
+    for cls in classes[1:]:
+        old, version = shape_of(cls).methods.get(name), cls.machine_version or 1
+        if old is not None and last < version < kind.machine_version and method.serves(version):
+            for other, sent in old.numbers.items():
+                if sent and numbers.get(other) and sent.isdisjoint(numbers[other]):
+                    last, member = version, other
+    if not last:
+        return method
+    logger.warning(
+        "%s does not serve callers of version %d in spite of `since`, because %s has another "
+        "number there", method.name, last, member,
+    )  # fmt: skip
+    return method._replace(skipped=(*method.skipped, range(method.since, last + 1)))
 
 
 def _skipped(kind: type[Machine], name: str) -> tuple[range, ...]:

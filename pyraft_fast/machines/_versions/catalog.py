@@ -34,7 +34,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     former: list[int] = []  # checksums of the other schemas that this version has had
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
     dropped: list[str] = []  # the paths in `drops` whose data have been deleted
-    withdrawn: dict[str, Labels] = {}  # enum members that a release had before a rollback
+    withdrawn: dict[str, Labels] = {}  # rolled-back enum members, by field or by "command()"
     calls: dict[str, Labels] = {}  # what the arguments of its timers stand for, by command
     secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
 

@@ -147,7 +147,7 @@ class Lineage:
         }
 
     def _withdrawn(self, release: Release) -> dict[str, Labels]:
-        """The enum members that stored values may have, though this class lacks them."""
+        """The enum members that stored values and timers may have, though this class lacks them."""
         entry, schema = self._entry, self._entry.schema_with_removed
         found = {
             name: withdrawn(
@@ -157,6 +157,9 @@ class Lineage:
             for name in schema.keys() - self._replaced(release)
             if self.holds(name, schema)
         }
+        for name, new in (entry.calls | release.calls).items() if release.shape.timers else ():
+            before = [entry.withdrawn.get(f"{name}()", {}), entry.calls.get(name, {})]
+            found[f"{name}()"] = withdrawn(before, new)
         return {name: lost for name, lost in found.items() if lost}
 
     def _retyped(self, release: Release) -> set[str]:
@@ -282,6 +285,14 @@ class Lineage:
             if "." not in field and field not in self.newest.schema and is_timers(described)
         ]
 
+    def misread_calls(self) -> list[str]:
+        """Warnings about a `since` for a version whose class is missing, and had other numbers."""
+        return [
+            f"{self.name}.{change}, so the other release's callers would get another member. Keep "
+            "the numbers, or take `since` off that command"
+            for change in (self.newest.misread_calls(self.entry) if self.next else ())
+        ]
+
     def examine(self) -> None:
         """Compare the program with the state, and set `conflict`."""
         version, entry = self.version, self.entry
@@ -295,6 +306,7 @@ class Lineage:
             found += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():
                 found += release.losses(name, entry)
+        found += release.misread_calls(entry)
         for name in entry.calls:
             changes = release.timer_losses(name, entry)
             tables = [release.tables[field] for field in release.shape.timers] if changes else []
@@ -373,8 +385,11 @@ class Lineage:
         A caller sends its `since`. So a class with `since=2` also serves version 1, if the class
         of version 2 has `since=1`, and the other way round.
         """
-        if self.transaction.store.level < LEVEL_MIN:  # all nodes run it, with or without a class
+        level = self.transaction.store.level
+        if level < LEVEL_MIN:  # all nodes run it, with or without a class
             fits = method.since <= wanted
+        elif level < rules.RENUMBERED_CALLS and method.since == wanted:
+            fits = True  # this may be a caller of the same class, on the release before
         else:
             others = ((at, one.methods.get(method.name)) for at, one in self.releases.items())
             fits = method.serves(wanted) or any(

@@ -383,7 +383,7 @@ class Migration:
             table = self.release.tables[field]
             waiting = commands_in(table, {*table.set_names, *table.changes})
             converting = f"change them with @converts({shape.attribute(field)!r})"
-            for command in sorted(waiting.keys() & kept):
+            for command in sorted(waiting):
                 for loss in self.release.timer_losses(command, self._stored):
                     raise CommandError(f"{loss}; {converting}")
             for command in sorted(waiting.keys() - kept):

@@ -127,9 +127,8 @@ class Registry(MachineVersions):
             for name, lineage in self.lineages.items()
             if lineage.next and lineage.newest.repeats_migrate
         ]
-        found += [text for lineage in self.lineages.values() for text in lineage.stopped_timers()]
         for lineage in self.lineages.values():
-            found += lineage.newest.misread_calls(lineage.entry)
+            found += lineage.stopped_timers() + lineage.misread_calls()
         due = [lineage.next for lineage in self.lineages.values() if lineage.next]
         found += [warning for release in due for warning in release.unconverted()]
         return found + [

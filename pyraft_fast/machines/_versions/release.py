@@ -153,11 +153,10 @@ class Release:
 
     @cached_property
     def calls(self) -> dict[str, Labels]:
-        """The positions and labels of the parameters of writes that take enums, or serve timers."""
+        """The positions and labels of the parameters of commands with enums, or for timers."""
         found: dict[str, Labels] = {}
         for name, method in self.shape.methods.items():
-            has_enums = any(form.traits.enums for form in method.forms)
-            if method.is_write and (self.shape.timers or has_enums):
+            if method.numbers or (method.is_write and self.shape.timers):
                 places = {one.name: f"argument {at}" for at, one in enumerate(method.parameters, 1)}
                 found[name] = {"": places}
                 for at, form in enumerate(method.forms, 1):
@@ -192,7 +191,7 @@ class Release:
         return found or reuses(field, stored.withdrawn_from(field), own)
 
     def misread_calls(self, stored: catalog.CatalogEntry) -> list[str]:
-        """Warnings about enum members that callers of the stored class send by another number."""
+        """The enum members that callers of the stored class send by another number."""
         found = []
         for name in sorted(stored.calls.keys() & self.calls.keys()):
             old = {
@@ -200,18 +199,15 @@ class Release:
                 for path, names in stored.calls[name].items()
             }
             if self.shape.methods[name].serves(stored.version):
-                found += relabelings(name, old, self.calls[name])[:1]
-        return [
-            f"{self.machine.machine_name}.{change}, so the other release's callers would get "
-            "another member. Keep the numbers, or use a new version without `since` there"
-            for change in found
-        ]
+                found += relabelings(name, old, self.calls[name], "sent")[:1]
+        return found
 
     def timer_losses(self, command: str, stored: catalog.CatalogEntry) -> list[str]:
         """Why this class would misread the arguments of the timers that wait for a write."""
         old, new = stored.calls.get(command, {}), self.calls.get(command, {})
         where = f"a timer for {command}"
         found = relabelings(where, old, new)
+        found += reuses(where, stored.withdrawn.get(f"{command}()", {}), new)
         return found if self.version == stored.version else found + replacements(where, old, new)
 
     def evolution(self, field: str, stored: catalog.CatalogEntry) -> Evolution:

@@ -143,10 +143,10 @@ def labels(
     return found
 
 
-def relabelings(where: str, old: Labels, new: Labels) -> list[str]:
+def relabelings(where: str, old: Labels, new: Labels, kept: str = "stored") -> list[str]:
     """The names that would stand for other data. Renaming a member of an enum changes none."""
     return [
-        f"{where}{path} has {name} stored as {stored}, but declared as {new[path][name]}"
+        f"{where}{path} has {name} {kept} as {stored}, but declared as {new[path][name]}"
         for path, names in old.items()
         for name, stored in names.items()
         if new.get(path, {}).get(name, stored) != stored

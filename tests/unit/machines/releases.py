@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import make_dataclass
+from enum import Enum
 from typing import Any
 
+from pyraft_fast import write
 from tests.unit.machines.bench import Bench, machine
 
 
@@ -23,3 +25,13 @@ def release(before: Bench, fields: dict[str, Any], body: Any = (), **options: An
     old = before.lineage.newest.shape
     kind = machine(fields, body, version=old.version + 1, earlier=[old.kind], **options)
     return Bench(kind, before=before)
+
+
+def renting(members, since=None, **options):
+    """A machine with an enum that is only an argument."""
+
+    def rent(self, kind):
+        return kind.name
+
+    rent.__annotations__ = {"kind": Enum("Kind", members), "return": str}
+    return machine({"n": int}, {"n": 0, "rent": write(since=since)(rent)}, **options)

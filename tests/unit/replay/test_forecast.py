@@ -6,10 +6,9 @@ from uuid import UUID, uuid4
 
 import pytest
 
-from pyraft_fast import write
 from pyraft_fast._tools.replay.forecast import forecast
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.machines.releases import account, holding, release
+from tests.unit.machines.releases import account, holding, release, renting
 
 
 def test_a_migration_that_drops_a_field_of_a_record_says_so() -> None:
@@ -38,17 +37,10 @@ def test_a_generated_default_that_holds_up_reads_is_announced() -> None:
     assert "TRYAGAIN" not in warnings(None)
 
 
-@pytest.mark.parametrize(("version", "since", "count"), [(1, None, 1), (2, 1, 1), (2, None, 0)])
-def test_an_argument_that_would_become_another_member_is_reported(version, since, count) -> None:
-    def renting(members, since=None, **options):
-        def rent(self, kind): ...
-
-        rent.__annotations__ = {"kind": Enum("Kind", members), "return": None}
-        return machine({"n": int}, {"n": 0, "rent": write(since=since)(rent)}, **options)
-
-    before = Bench(old := renting("VIOLIN CELLO")).migrate()
-    options = {"version": 2, "earlier": [old]} if version == 2 else {}
-    bench = Bench(renting("VIOLIN VIOLA CELLO", since, **options), before=before)
+@pytest.mark.parametrize(("since", "count"), [(1, 1), (None, 0)])
+def test_an_argument_that_would_become_another_member_is_reported(since, count) -> None:
+    before = Bench(renting("VIOLIN CELLO")).migrate()
+    bench = Bench(renting("VIOLIN VIOLA CELLO", since, version=2), before=before)
     logged = bench.versions.warnings()
     for warnings in logged, forecast(bench.store, bench.versions, {})["warnings"]:
-        assert "".join(warnings).count("has CELLO stored as 2, but declared as 3") == count
+        assert "".join(warnings).count("has CELLO sent as 2, but declared as 3") == count

@@ -15,11 +15,12 @@ from pydantic import create_model
 from pyraft_fast import Index, Machine, Table, Timer, Timers, converts, read, write
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.records import warn_as_text
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.machines.releases import account, holding, release
+from tests.unit.machines.releases import account, holding, release, renting
 
 FIRST = Enum("FIRST", "BOOKED")
 OLD = Enum("OLD", "BOOKED CANCELLED")
@@ -253,6 +254,38 @@ def test_the_number_of_a_member_that_was_rolled_back_is_not_reused() -> None:
         deployed(NEW, first)
     advised = Enum("Advised", "BOOKED CANCELLED PAID")
     assert deployed(advised, first)(lambda m: m.t["a"]) is advised.CANCELLED
+
+
+def test_the_number_of_a_member_that_waits_in_a_timer_is_not_reused() -> None:
+    with Cluster(second := timed(OLD), nodes=1) as cluster:
+        cluster[second].plan(OLD.CANCELLED)
+        cluster.upgrade(timed(FIRST))
+        with pytest.raises(CommandError, match=r"may hold CANCELLED as 2.*declare that member"):
+            cluster.upgrade(timed(Enum("Reused", "BOOKED PAID")))
+        cluster.upgrade(third := timed(Enum("Advised", "BOOKED CANCELLED PAID")))
+        cluster.pass_time(101)
+        assert cluster[third].get() == ["<Advised.CANCELLED: 2>"]
+
+
+def test_an_enum_that_is_only_an_argument_keeps_its_numbers() -> None:
+    before = Bench(renting("VIOLIN CELLO")).migrate()
+    with pytest.raises(CommandError, match=r"has CELLO sent as 2, but declared as 3.*version 2"):
+        Bench(renting("VIOLIN VIOLA CELLO"), before=before).migrate()
+    assert not Bench(renting("VIOLIN CELLO VIOLA"), before=before).migrate().lineage.conflict
+
+
+def test_since_does_not_cover_a_version_with_other_numbers(caplog) -> None:
+    first = renting("VIOLIN CELLO")
+    second = renting("VIOLIN VIOLA CELLO", 1, version=2, earlier=[first])
+    third = renting("VIOLIN VIOLA CELLO BASS", 1, version=3, earlier=[second])
+    with Cluster(first, nodes=1) as cluster:
+        assert cluster.command("m.rent@1", 2) == "CELLO"
+        cluster.upgrade(third)
+        assert "does not serve callers of version 1" in caplog.text
+        assert shape_of(third).methods["rent"].pinned == "m.rent@2"
+        assert cluster.command("m.rent@2", 3) == "CELLO"
+        with pytest.raises(CommandError, match="upgrade the caller"):
+            cluster.command("m.rent@1", 2)
 
 
 def test_the_advice_for_other_keys_keeps_the_data() -> None:
