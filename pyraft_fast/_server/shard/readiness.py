@@ -184,7 +184,7 @@ class Readiness:
             self._host.log_warn(f"{self._why_stuck()} to the log; the node is not ready meanwhile")
         if self.is_replaying and self._loop.time() - self._logged >= PROGRESS_SECONDS:
             self._logged = self._loop.time()
-            self._host.log_info(self.progress())
+            self._host.log_info(self._why_stuck() or self.progress())
 
     def changed(self) -> None:
         """The role or `is_current` has changed. A node that was cut off may have missed a lot."""

@@ -186,7 +186,7 @@ class Archiver:
     def _inspect(self) -> Archive:
         """Ask for a snapshot if files are missing or damaged."""
         archive, inspector = Archive(self._folder), self._inspector
-        if self._is_restorable() and (problem := inspector.problem(archive, self.last)):
+        if self.is_restorable() and (problem := inspector.problem(archive, self.last)):
             self._say(f"warning: {problem}; fetching a new snapshot to continue from")
             self._snapshot_index, self.lost_at = 0, time.time()
             self._require_snapshot(self.last)
@@ -210,7 +210,8 @@ class Archiver:
         is_recent = self._clock_ms - read_meta(backup.path).time_ms < 1000 * self._keep_seconds
         return "it is too recent by the cluster's clock" if is_recent else ""
 
-    def _is_restorable(self) -> bool:
+    def is_restorable(self) -> bool:
+        """Whether a restore can reach the newest entry."""
         return self._snapshot_index >= self._barrier_index
 
     def _require_snapshot(self, index: int) -> None:
@@ -263,7 +264,7 @@ class Archiver:
         elif commit < last:
             self._wait_for("the cluster", SHORTER.format(commit))
             return
-        if self.last >= commit and self._is_restorable():
+        if self.last >= commit and self.is_restorable():
             self.current_at = time.monotonic()
         if self._awaited:
             self._say(f"the wait for {self._awaited} is over")

@@ -156,7 +156,8 @@ def _follow(args: argparse.Namespace) -> int:
             signal.signal(signal.SIGTERM, signal.default_int_handler)
             with contextlib.suppress(KeyboardInterrupt):
                 archiver.run(lambda cluster: Survey(named).steer(client, cluster))
-            say(f"{args.file}: stopped after entry {archiver.last}")
+            lacking = "" if archiver.is_restorable() else ", but has no snapshot to restore it"
+            say(f"{args.file}: stopped after entry {archiver.last}{lacking}")
     return 0
 
 

@@ -18,8 +18,11 @@ import pytest
 
 from pyraft_fast import converts
 from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.testing import Cluster
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import renting
 
 STATES = [Enum("State", names) for names in ("A", "A B", "B A", "A B C", "A C B")]
 PAIRS = [NamedTuple("Pair", [(name, int) for name in names]) for names in ("xy", "yx")]
@@ -162,3 +165,24 @@ def play(seed: int) -> int:
 @pytest.mark.parametrize("first", sample(1, range(0, 200, 5)))
 def test_values_keep_their_meaning_through_any_history(first: int) -> None:
     assert sum(map(play, range(first, first + 5))) > 100
+
+
+@pytest.mark.parametrize("seed", sample(2, range(40)))
+def test_a_caller_of_the_release_before_is_understood_or_refused(seed: int) -> None:
+    rng, version, earlier, understood = Random(seed), 1, [], 0
+    running = renting(members := "A B")
+    with Cluster(running, nodes=1) as cluster:
+        for _ in range(20):
+            is_migration, names = rng.random() < 0.3, " ".join(rng.choice(STATES).__members__)
+            options = {"version": version + is_migration, "earlier": earlier}
+            options |= {"earlier": [running]} if is_migration else {}
+            kind = renting(names, rng.choice([None, 1, version]), **options)
+            with suppress(CommandError):
+                cluster.upgrade(kind)
+                pinned = shape_of(running).methods["rent"].pinned
+                sent, running, members = members.split(), kind, names
+                version, earlier = options.values()
+                for number, name in enumerate(sent, 1):
+                    assert cluster.command(pinned, number) == name
+                    understood += 1
+    assert understood
