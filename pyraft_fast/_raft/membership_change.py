@@ -112,6 +112,9 @@ def _check_majority_stays(
     unsure = [peer.nid for peer in peers if transfer.is_alive(raft, peer) and not peer.is_answering]
     if alive - len(unsure) <= len(new.voters) // 2:
         raise TryAgain(f"node {unsure[0]} has not answered yet; nothing was changed")
+    # A new leader has not watched the disks yet, but sees who lacks the first entry of its term.
+    on_disk = {raft.nid: raft.log.stable} | {peer.nid: peer.match for peer in peers}
+    stuck |= {nid for nid in answering if on_disk[nid] < raft.term_start}
     if len(answering.difference(stuck, unsure)) <= len(new.voters) // 2:
         raise TryAgain(
             f"after this change, writes would wait for node {min(stuck)}, whose log lags behind; "

@@ -126,6 +126,16 @@ def test_a_leader_whose_disk_hangs_keeps_the_voters_it_needs_and_hands_over(clus
     assert client.call("set", "key", "other") == "OK"
 
 
+def test_a_new_leader_keeps_the_voters_that_it_needs_beside_a_hung_disk(cluster: Cluster) -> None:
+    hung, (first, second) = cluster.leader(), cluster.followers()
+    hung.disk_delay = (60.0, 60.0)
+    cluster.client(first).call("incr", "n")
+    leader = cluster.run_until(lambda: [one for one in (first, second) if one.raft.is_leader], 8)[0]
+    cluster.run(0.3)
+    with pytest.raises(TryAgain, match=f"wait for node {hung.nid}"):
+        leader.raft.propose_change("remove", ({first, second} - {leader}).pop().nid, "", 0, 0)
+
+
 def test_a_disk_that_is_seconds_behind_the_others_is_not_counted_on(cluster: Cluster) -> None:
     slow, client = cluster.leader(), cluster.client(cluster.follower())
     slow.disk_delay = (1.6, 1.6)
