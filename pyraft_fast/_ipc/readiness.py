@@ -16,7 +16,9 @@ PREFIX: Final = packb([KIND, 0, 0, 0])[:-2]
 CANDIDACY_KIND: Final = "candidacy"
 CANDIDACY_PREFIX: Final = packb([CANDIDACY_KIND, 0, 0, 0])[:-2]
 KEEP_LEAD: Final = packb(["keep lead", 0])  # an operator has chosen the current leader
-DISK_STUCK: Final = "the node's disk does not finish a write"  # `status` looks for both
+# The reasons for not being ready that `status` looks for.
+DISK_STUCK: Final = "the node's disk does not finish a write"
+NOT_STORED: Final = "no majority stores new entries"
 DISK_FULL: Final = "the node's disk is full"
 
 

@@ -13,7 +13,7 @@ import asyncio
 from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, Candidacy, ReadinessReport
+from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED, Candidacy, ReadinessReport
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.shard.shard import Shard
 
@@ -58,8 +58,7 @@ class Readiness:
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""
-        is_held_up = self._uncommitted >= STUCK_SECONDS
-        return self.own_reason() or ("no majority stores new entries" if is_held_up else "")
+        return self.own_reason() or (NOT_STORED if self._uncommitted >= STUCK_SECONDS else "")
 
     def own_reason(self) -> str:
         """The other nodes hear only of these, or they could not replace the member at fault."""

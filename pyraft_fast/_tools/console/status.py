@@ -12,7 +12,7 @@ from typing import Any, Final, TextIO
 from pyraft_fast._commands.admin.info import DOWN_MS
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
-from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK
+from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
@@ -123,7 +123,7 @@ def _correct(
     elif member["state"] != "down" and is_stale and is_given and not _is_in_reach(address):
         member["state"] = "down"
     elif member["state"] == "not ready":
-        status["problems"].append(f"{address} does not answer; its program may hang")
+        status["problems"].append(f"{address} does not answer; see its /readyz and its log")
     elif member["state"] == "ready" and (is_given or _is_in_reach(address)):
         status["problems"].append(f"{address} {UNANSWERED}")
         status["health"] = status["health"].replace("healthy", "degraded")
@@ -191,6 +191,9 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
 
 def _needs_stuck(infos: dict[str, Info]) -> bool:
     """Whether the voters that are up lack a majority without those whose disks take nothing."""
+    leaders = (info for info in infos.values() if info.get("raft_role") == "leader")
+    if any(info.get("raft_unready") == NOT_STORED for info in leaders):
+        return True
     stuck = [info for info in infos.values() if info.get("raft_unready") in (DISK_STUCK, DISK_FULL)]
     if not stuck:
         return False

@@ -105,11 +105,11 @@ class Registry(MachineVersions):
             if any(store.data for store in catalog.stores_of(databases, name))
         ]
         found += [
-            f"{name}.{field} is no longer declared, and its data stay; to delete them, give the "
-            f"class version={lineage.version + 1} and drops=[{field!r}], with the present class in "
-            f"earlier=[...] and since={lineage.version} on its commands. Version "
-            f"{lineage.version + 1} must not repeat the converters, `migrate` or `drops` of "
-            f"version {lineage.version}, which have run already"
+            f"{name}.{field} is no longer declared, and its data stay; if no later release needs "
+            f"them, give the class version={lineage.version + 1} and drops=[{field!r}] to delete "
+            f"them, with the present class in earlier=[...] and since={lineage.version} on its "
+            f"commands. Version {lineage.version + 1} must not repeat the converters, `migrate` or "
+            f"`drops` of version {lineage.version}, which have run already"
             for name, lineage in self.lineages.items()
             if lineage.version >= lineage.newest.version  # or a migration has yet to deal with it
             for field in lineage.entry.removed
