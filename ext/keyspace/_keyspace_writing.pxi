@@ -250,13 +250,17 @@ cdef class WriteHandler:
             result = self.run(node, words)
         except BaseException as error:
             tracker.checks_values = False
-            self.end(None, error)
+            if self.end(None, error):
+                self.checker.check_error(error)
             raise
         tracker.checks_values = False
-        self.end(result, None)
+        if self.end(result, None) and isinstance(result, BaseException):
+            self.checker.check_error(result)
         return result
 
     cdef inline int end(self, object result, object error) except -1:
+        """Returns whether the handler has changed a key, as far as its outcome tells."""
+        cdef u64 changes = 0
         cdef StoredContainers stored = self.tracker.stored
         cdef dict touched = self.tracker.touched_keys
         self.tracker.touched_keys = None
@@ -268,9 +272,10 @@ cdef class WriteHandler:
             PyDict_Clear(stored.fetched)
             PyDict_Clear(stored.sizes)
             if touched:
-                self.outcome.word += changed_keys(touched, stored, self.data, self.deadlines)
+                changes = changed_keys(touched, stored, self.data, self.deadlines)
+                self.outcome.word += changes
             stored.words = None
-        return 0
+        return changes != 0
 
 
 cpdef bint storable(value) except -1:

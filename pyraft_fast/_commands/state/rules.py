@@ -31,4 +31,5 @@ REPLACED_RUNS: Final = 6  # `Schedule.done` of a replaced run leaves its replace
 UNTAKEN_JOBS: Final = 6  # `Queue.done` can remove a job that nobody has taken
 TRUE_IN_UNIONS: Final = 6  # a machine's answer of type `int | bool` or Any tells True from 1
 CUT_CYCLES: Final = 6  # a list that a handler has put into itself is taken out again
+HALF_DONE_WRITES: Final = 6  # a handler that has changed data cannot answer TRYAGAIN
 GROWN_CONTAINERS: Final = 6  # one that a handler has enlarged by an eighth is checked in full

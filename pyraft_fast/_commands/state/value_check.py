@@ -27,7 +27,7 @@ from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._keyspace import StoredContainers, storable, storable_key
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException
 
 STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
 NESTED_MAX: Final = 100  # levels of containers, as in `_keyspace` and `codes`
@@ -54,6 +54,13 @@ class ValueChecker:
     def checks_growth(self) -> bool:
         """Whether a container that has grown a lot is checked like a new one."""
         return self._store.level >= rules.GROWN_CONTAINERS
+
+    def check_error(self, error: BaseException) -> None:
+        """A handler has changed data, so its error must not make a client send the call again."""
+        if not isinstance(error, RaftException) or self._store.level < rules.HALF_DONE_WRITES:
+            return
+        if isinstance(error, SURELY_NOT) or error.code in [kind.code for kind in SURELY_NOT]:
+            raise CommandError(f"the handler has changed data, and then failed: {error.wire()}")
 
     def settle(self, key: object, value: object) -> object:
         """Return a storable equivalent of `value`, or raise TypeError if there is none.

@@ -159,7 +159,8 @@ class DispatchTable:
             row.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
         if spec.logged:
             if spec.idle is not None:
-                row.noop = self._bind(spec, offset, self._reading(spec, spec.idle), writes=False)
+                idle = partial(_on_copy, spec.idle) if spec.source is Source.HANDLER else spec.idle
+                row.noop = self._bind(spec, offset, self._reading(spec, idle), writes=False)
             if spec.weigh is not None:
                 row.estimate_reply = self._inside_of(offset, spec.weigh)
             row.noop_if, row.noop_least = spec.idle_if, spec.idle_least
@@ -337,6 +338,11 @@ class DispatchTable:
         self.logged.clear()
         self._logged_inside.clear()
         self.digested.clear()
+
+
+def _on_copy(check: Handler, node: Any, words: Words) -> object:
+    """The words may yet go to the log, so a program's check must not pop from them."""
+    return check(node, [*words])
 
 
 def nowhere() -> CommandError:

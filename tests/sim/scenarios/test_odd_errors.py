@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, RaftNode, Timers, read, write
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, TryAgain
 from tests.sim.cluster import Cluster
 
 
@@ -67,3 +67,21 @@ def test_an_odd_exception_is_only_an_error(kind: str) -> None:
         cluster.client().call("kennel.plan", kind)
         cluster.run(0.2)
         assert [node.starts for node in cluster.running()] == [1, 1, 1]
+
+
+@pytest.mark.parametrize("is_raised", [True, False])
+def test_a_handler_that_has_changed_data_is_not_retried(is_raised: bool) -> None:
+    def book(node: RaftNode, words: list[str]) -> Any:
+        node.data["bills"].extend(words[1:])
+        if is_raised:
+            raise TryAgain("no van")
+        return TryAgain("no van")
+
+    with Cluster(prepare=lambda node: node.worker.handler.update(book=[book, "we", 0, 0])) as made:
+        client = made.client()
+        client.call("rpush", "bills", "old")
+        assert client.send("book").error == "TRYAGAIN no van"
+        once = "raft.once", "session", 1, client.call("raft.clock") + 9000, "book", "ann"
+        for _ in range(2):
+            assert client.send(*once).error.startswith("ERR the handler has changed data")
+        assert client.call("lrange", "bills", 0, -1) == ["old", "ann"]

@@ -104,3 +104,13 @@ def test_a_deferred_reply_names_its_handler_in_an_encoding_error(tmp_path: Path)
         told = [client.reply() for _ in range(3)]
         assert [line.split("'")[1] for line in told[:2]] == ["later", "now"]
         assert told[2] == "PONG"
+
+
+def test_a_check_for_idleness_cannot_change_the_command(tmp_path: Path) -> None:
+    @idle(lambda node, words: words.pop() and NotImplemented)
+    def do_take(node: Any, words: Any) -> Any:
+        return words[1:]
+
+    with running(tmp_path) as node, node.client() as client:
+        node.worker.handler["take"] = [do_take, "we", 0, 0]
+        assert [client.ask("TAKE van") for _ in range(3)] == [["van"]] * 3
