@@ -222,7 +222,8 @@ class Query:
             self.fetch = values.__getitem__
         for name, value in values.items():
             end = self._indexer.end_of(name)
-            self._own += [key + end for key in layout.prefixes(self._indexer.indexed_part(value))]
+            part = self._indexer.indexed_part_of_copy(value)
+            self._own += [key + end for key in layout.prefixes(part)]
 
     def _within(self, entries: list[bytes]) -> list[bytes]:
         if self._has_none:
@@ -285,8 +286,10 @@ class Query:
         return Page(items, None)
 
     def _cursor(self, entry: bytes, name: str) -> str:
-        indexer, is_own = self._indexer, name in self._touched
-        value = indexer.indexed_part(self.fetch(name)) if is_own else indexer.fields_of(name)
+        if name in self._touched:
+            value = self._indexer.indexed_part_of_copy(self.fetch(name))
+        else:
+            value = self._indexer.fields_of(name)
         return write_cursor(self._order.layout.fields_in(entry, value), name)
 
     def _skip(self, cursor: list[Any], reverse: bool) -> None:

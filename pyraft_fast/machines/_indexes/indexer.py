@@ -129,6 +129,13 @@ class Indexer(View):
         with localcontext(self.table.transaction.decimals):  # a handler may change the thread's
             return evaluated(value, self._paths, self._failures)
 
+    def indexed_part_of_copy(self, value: Any) -> Any:
+        """The same for a command's own object, which a property must not sort or fill."""
+        if self._paths:
+            with suppress(msgspec.ValidationError, TypeError, ValueError):  # it is not valid yet
+                value = self.table.form.fetch(self.table.form.keep(value))
+        return self.indexed_part(value)
+
     def _fields(self, name: str, stored: Any) -> Any:
         """The indexed part of a stored value, or `...` if that cannot be read."""
         if self._kept and name in self._kept and self._indexed[name] is stored:

@@ -392,3 +392,23 @@ def test_an_index_on_a_property_does_not_overlook_an_item_of_a_newer_release() -
             run(use)
     run(lambda m: m.t.update({1: Ticket(tenant="a", email="x")}))
     assert run(lambda m: m.by.keys()) == [1]
+
+
+@dataclass
+class Route:
+    stops: list[int]
+
+    @property
+    def last(self) -> int:
+        self.stops.sort()
+        return self.stops.pop()
+
+
+def test_an_indexed_property_cannot_change_the_stored_record() -> None:
+    def plan(m):
+        m.t.update(a=Route([3, 1, 2]), b=Route([5, 4]))
+        return m.by.keys(), m.by.page(limit=1).next is not None
+
+    run = Bench(machine({"t": dict[str, Route]}, {"by": Index("t", "last")}))
+    assert run(plan) == (["a", "b"], True)
+    assert run(lambda m: m.t["a"].stops) == [3, 1, 2]
