@@ -17,7 +17,7 @@ from pyraft_fast.machines._classes.timers import TimerTable
 from pyraft_fast.machines._values.codecs import ENCODE
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
-from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._values.value_type import ValueType, noting
 from pyraft_fast.machines._versions.release import Release
 
 PAGE_NAMES: Final = 1000  # a few milliseconds
@@ -34,11 +34,18 @@ def _completed(form: ValueType, stored: bytes) -> Any:
     return completed if form.can_fetch(completed) else stored
 
 
-def fills(release: Release, field: str) -> Iterator[tuple[int, str, list[Any]]]:
+def _lacks_generated(form: ValueType, stored: bytes) -> bool:
+    form.fetch(stored, notes := noting())
+    return notes.lacks_generated
+
+
+def fills(
+    release: Release, field: str, is_urgent: bool = False
+) -> Iterator[tuple[int, str, list[Any]]]:
     """Pages for the step `fill`: the number of items so far, a store's title, and some items.
 
     Each item comes as its name, old value and new value. A page may be empty. The state may change
-    between two pages.
+    between two pages. With `is_urgent`, it takes only the items that cannot be read as they are.
     """
     view = release.part_of(field)
     items: list[Any] = []
@@ -47,7 +54,9 @@ def fills(release: Release, field: str) -> Iterator[tuple[int, str, list[Any]]]:
     for count, name in enumerate(names, 1):
         stored = view.data.get(name)
         try:
-            completed = stored and _completed(view.form_of(name), stored)
+            form = view.form_of(name)
+            is_due = stored and (not is_urgent or _lacks_generated(form, stored))
+            completed = _completed(form, stored) if is_due else stored
             if completed and isinstance(view, TimerTable):
                 completed = view.completed(completed)
         except (MemoryError, Interrupted):

@@ -70,6 +70,7 @@ class MigrationDriver:
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
         self._serial = 0  # of the catalog entry that the job's next step rests on
+        self._unblocked: set[str] = set()  # the fields that `_unblock` has done in this rollout
         self.is_switching = False
         self.progress = ""  # of a job that the catalog does not show
 
@@ -135,13 +136,19 @@ class MigrationDriver:
             return None
         if release is not None and not lineage.is_recorded(release) and self.is_shared(release):
             lineage.examine()  # an earlier class may have filled a field that was empty
-        if lineage.conflict or (release is not None and not self.is_shared(release)):
+        own = None if lineage.conflict else release
+        if own is None or not self.is_shared(own):
             release = None
+        else:
+            self._unblocked.clear()
         if entry.converting or lineage.transaction.store.level < LEVEL_MIN:
             return finish_conversion(lineage, release, self.is_shared, self._submit)
         if release is None:
             if entry.complete and self._has_older_class():
                 return self._note(complete=[])  # it may store values without the newer fields
+            if own is not None and not entry.problem.startswith(FAILED):
+                for field in sorted(own.recorded_generated(entry) - self._unblocked):
+                    return self._unblock(own, field)
         elif not lineage.is_recorded(release):
             return self._note(**lineage.record(release))
         elif fields := lineage.incomplete(release):
@@ -187,6 +194,17 @@ class MigrationDriver:
         has_changed = self._lineage.entry.serial != serial
         yield from self._submit(MIGRATE, *self._lineage.filled(release, field, has_changed))
 
+    def _unblock(self, release: Release, field: str) -> Job:
+        """Reads wait for generated defaults, so the next rollout must not hold those up."""
+        pages, what = fills(release, field, True), f"the filling of {self._lineage.name}.{field}"
+        self._unblocked.add(field)  # if it fails, it waits for `_complete`
+        try:
+            while isinstance(page := self._guarded(release, partial(next, pages, 0), what), tuple):
+                yield from self._send_page(release, field, *page)
+        except (TryAgain, GeneratorExit):
+            self._unblocked.discard(field)
+            raise
+
     def _fill(self, release: Release, field: str) -> Job:
         """Default factories are the program's code, so they are guarded like a rehearsal."""
         lineage, pages = self._lineage, fills(release, field)
@@ -209,7 +227,8 @@ class MigrationDriver:
             yield from self._submit(MIGRATE, "fill", title, items)
         else:
             yield POLL_SECONDS
-        if not self.is_shared(release) or self._lineage.entry.schema != schema:
+        may_go_on = self.is_shared(release) or field in self._unblocked
+        if not may_go_on or self._lineage.entry.schema != schema:
             raise TryAgain
 
     def _note(self, **changes: Any) -> Job:

@@ -114,6 +114,16 @@ class Release:
                     return True
         return False
 
+    def recorded_generated(self, stored: catalog.CatalogEntry) -> set[str]:
+        """The fields with generated defaults that all nodes have had, and with nothing to drop."""
+        found = set()
+        for name in stored.schema.keys() & {*self.with_generated} - {*self.dropped.values()}:
+            known = {path.rpartition(".")[2] for path in record_fields("", stored.schema[name])}
+            records = self.shape.value_forms[name].traits.records
+            slots = (slot for record in records for slot, _ in record.fields if slot.is_generated)
+            found |= {name} if {slot.stored_name for slot in slots} <= known else set()
+        return found
+
     def runs_migrate(self, source: int) -> bool:
         """Whether `migrate` is due for a state of version `source`.
 
