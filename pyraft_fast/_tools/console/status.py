@@ -165,7 +165,10 @@ def _peer_infos(named: ParsedAddresses, info: Info) -> dict[str, Info]:
 def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     """Add what keeps the members of one group, given by address, from taking writes."""
     refusing = {at: why for at, info in infos.items() if (why := info.get("raft_writes_refused"))}
-    problems = [f"{address} refuses writes: {why}" for address, why in refusing.items()]
+    problems = [  # a node with a full disk still passes writes on, and they end UNCERTAIN
+        f"{address} {'cannot answer' if 'disk' in why else 'refuses'} writes: {why}"
+        for address, why in refusing.items()
+    ]
     for address, member in infos.items():
         if why := member.get("raft_unready"):
             problems.append(f"{address} is not ready: {why}")

@@ -83,12 +83,16 @@ def locked(folder: str) -> Iterator[None]:
         yield
 
 
-def _age_seconds(archive: Archive) -> float:
-    """How long ago the newest file was written, or 0 without one."""
-    paths = [file.path for files in (archive.entries, archive.backups) for file in files[-1:]]
+def _restorable(archive: Archive) -> tuple[int, float]:
+    """The last entry that a restore reaches, and how long ago its file was written (or 0)."""
+    paths = [backup.path for backup in archive.backups[-1:]]
+    reached = archive.backups[-1].last if paths else 0
+    for file in archive.entries:
+        if file.first - 1 <= reached < file.last or not archive.backups:
+            paths[1:], reached = [file.path], file.last
     with contextlib.suppress(OSError, ValueError):
-        return max(0.0, time.time() - max(map(os.path.getmtime, paths)))
-    return 0.0
+        return reached, max(0.0, time.time() - max(map(os.path.getmtime, paths)))
+    return reached, 0.0
 
 
 class Archiver:
@@ -122,7 +126,9 @@ class Archiver:
         self._clock_ms = 0  # of the cluster's log, at the last poll
         self._awaited = ""  # what keeps entries from being added
         # When a restore last would have had every write. A restart must not reset the lag.
-        self.current_at = time.monotonic() - _age_seconds(archive)
+        reached, age_seconds = _restorable(archive)
+        self.current_at = time.monotonic() - age_seconds
+        self._gap_index = self.last if reached < self.last else 0  # until `_inspect` has seen it
         self.lost_at = 0.0  # when some moments were last found to be lost, in Unix time
         if archive.entries and not archive.backups:
             say("warning: the archive has no snapshot, so no earlier moment can be restored")
@@ -264,7 +270,7 @@ class Archiver:
         elif commit < last:
             self._wait_for("the cluster", SHORTER.format(commit))
             return
-        if self.last >= commit and self.is_restorable():
+        if self.last >= commit and self.is_restorable() and self._snapshot_index >= self._gap_index:
             self.current_at = time.monotonic()
         if self._awaited:
             self._say(f"the wait for {self._awaited} is over")

@@ -128,8 +128,8 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
     ("first", "second", "health", "said"),
     [
         ({"raft_writes_refused": ""}, {}, "healthy", ""),
-        ({}, FULL, "degraded", "b:1 refuses writes: its disk is full"),
-        (FULL, FULL, "unavailable", "a:1 refuses writes"),
+        ({}, FULL, "degraded", "b:1 cannot answer writes: its disk is full"),
+        (FULL, FULL, "unavailable", "a:1 cannot answer writes"),
         ({"raft_commands_refused": "orders.add"}, {}, "degraded", "same code: orders.add"),
         ({}, {"raft_leader_busy_with": "photos.shrink"}, "degraded", "leader: photos.shrink"),
         ({}, {"raft_commands_isolated": "photos.shrink"}, "degraded", "isolation: photos.shrink"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import json
+import math
 import os
 import subprocess
 import sys
@@ -421,6 +422,20 @@ def test_an_archiver_leaves_a_node_that_cannot_write_a_snapshot(cluster, tmp_pat
 def test_a_restart_does_not_reset_the_lag(cluster: Any, tmp_path: Path) -> None:
     os.utime(add_backup(tmp_path, 10), (0, time.time() - 500))
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    assert 499 < time.monotonic() - follower.current_at < 600
+
+
+def test_the_lag_counts_from_a_gap_after_a_restart(cluster: Any, tmp_path: Path) -> None:
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    for _ in range(3):
+        follower.step()
+        cluster.grow(2)
+    archive = Archive(str(tmp_path))
+    os.utime(archive.backups[0].path, (0, time.time() - 500))
+    os.unlink(archive.entries[0].path)
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    follower._paused_until = math.inf  # as after a snapshot that did not fit
+    follower.step()
     assert 499 < time.monotonic() - follower.current_at < 600
 
 
