@@ -52,7 +52,8 @@ class Client:
     async def insist(self, *words: Any) -> Any:
         """Retry while refused. A new cluster must first agree on what its commands mean."""
         while is_refused(answer := await self.ask(*words)):
-            pass
+            if "was removed from the cluster" in str(answer):
+                self.leave()
         return answer
 
     async def read(self, *words: Any) -> Any:
