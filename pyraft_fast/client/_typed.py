@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from msgspec import DecodeError
 from msgspec.inspect import AnyType, StrType
 
 from pyraft_fast.client._rules import CommandKind
@@ -17,7 +18,9 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
-from pyraft_fast.machines._values.plain import to_json
+from pyraft_fast.machines._values.codecs import CALL
+from pyraft_fast.machines._values.plain import replace_leaves, to_json
+from pyraft_fast.machines._values.value_type import ValueType
 
 Send = Callable[[list[Any], CommandKind], Future]
 
@@ -78,9 +81,28 @@ def written(method: Method, words: list[Any]) -> list[Any]:
         elif isinstance(word, bool):
             word = _spelled(word, parameter)
         elif isinstance(word, (list, tuple, dict)):
-            word = to_json(_with_text_keys(word)).encode()
+            text = to_json(_with_text_keys(word))
+            if parameter is not None and _loses_bytes(parameter.form, word, text):
+                raise CommandError(
+                    f"{method.name}: {parameter.name} has bytes where its type says Any, and they "
+                    "would arrive as base64 text: declare them as bytes"
+                )
+            word = text.encode()
         sent.append(word)
     return sent
+
+
+def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
+    """JSON has no bytes, so only a type can bring them back."""
+    before: list[bytes] = []
+    after: list[bytes] = []
+    if AnyType in form.traits.kinds:
+        replace_leaves(data, bytes, before.append)
+    try:
+        replace_leaves(before and form.plain(form.parse(text, CALL)), bytes, after.append)
+    except DecodeError:  # the node will say what is wrong
+        return False
+    return len(after) < len(before)
 
 
 def _spelled(word: bool, parameter: Parameter | None) -> int | str:

@@ -93,7 +93,7 @@ class Foreign(Scalar):
 
 
 class Deque(ItemsCodec):
-    """A deque. Answers leave out its `maxlen`."""
+    """A deque. Answers to Redis clients leave out its `maxlen`."""
 
     def __init__(self, item: Codec) -> None:
         super().__init__(deque, item)
@@ -105,7 +105,8 @@ class Deque(ItemsCodec):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items, maxlen = ItemsCodec.lower(self, value, purpose), getattr(value, "maxlen", None)
-        return items if maxlen is None or purpose.is_answer else [{MAXLEN: maxlen}, *items]
+        is_bare = maxlen is None or (purpose.is_answer and not purpose.has_zones)
+        return items if is_bare else [{MAXLEN: maxlen}, *items]
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         items = self.elements(data)

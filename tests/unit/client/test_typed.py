@@ -52,6 +52,10 @@ class Files(Machine):
         return [size, name, is_new]
 
     @write
+    def mixed(self, pair: tuple[bytes, Any]) -> bytes:
+        return pair[0]
+
+    @write
     def many(self, *pairs: tuple[str, int]) -> dict[str, int]:
         return dict(pairs)
 
@@ -81,6 +85,12 @@ def test_values_come_back_as_they_were(files: Any) -> None:
     assert files.raw(odd) == odd
     assert files.raw(b"") is None
     assert files.many(("a", 1), ("b", 2)) == {"a": 1, "b": 2}
+
+
+def test_bytes_under_any_are_refused(files: Any) -> None:
+    assert files.mixed((b"\x89", "text")) == b"\x89"
+    with pytest.raises(CommandError, match="would arrive as base64"):
+        files.mixed((b"\x89", {"scan": b"\x89"}))
 
 
 def test_none_is_sent_where_it_can_be_told_from_a_text(files: Any) -> None:

@@ -324,3 +324,9 @@ def test_a_change_through_a_derived_attribute_is_stored(kind) -> None:
     run(pay)
     run(pay)
     assert run(lambda m: [one.paid for one in m.t["a"].climbers]) == [11, 9, 9]
+
+
+def test_only_a_python_callers_answer_has_the_bound_of_a_deque() -> None:
+    form, recent = ValueType(deque[int], "an answer"), deque([1], maxlen=2)
+    assert form.take(form.reply(recent, is_typed=True)).maxlen == 2
+    assert form.reply(recent, is_typed=False) == [1]
