@@ -148,7 +148,7 @@ MEASURES: Final = (
     ),
     # The cluster
     Measure(
-        "pyraft_ready", GAUGE, "1 if the node is ready, as /readyz reports.",
+        "pyraft_ready", GAUGE, "1 if the node is ready to answer clients.",
         lambda info: [((), int(not info["unready"]))],
     ),
     Measure(

@@ -30,7 +30,6 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_commands_isolated": "these commands have crashed or hung, and run in isolation",
     "raft_migrations_failed": "the new release cannot take over",
     "raft_machines_waiting": "a node's own calls are refused until all nodes have its release",
-    "raft_machines_refused": "a node's program does not fit the data",
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
 UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"
@@ -119,7 +118,8 @@ def _correct(
     """Correct a member by its `own` answer. The view of a node that is not ready `is_stale`."""
     address = member["address"]
     if own:
-        member["state"] = "not ready" if own.get("raft_ready") == "0" else member["state"]
+        fails_probe = own.get("raft_ready") == "0" or own.get("raft_machines_refused")
+        member["state"] = "not ready" if fails_probe else member["state"]
     elif member["state"] != "down" and is_stale and is_given and not _is_in_reach(address):
         member["state"] = "down"
     elif member["state"] == "not ready":
@@ -172,6 +172,8 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     for address, member in infos.items():
         if why := member.get("raft_unready"):
             problems.append(f"{address} is not ready: {why}")
+        if why := member.get("raft_machines_refused"):
+            problems.append(f"the program of {address} does not fit the data: {why}")
         problems += [f"{text}: {member[key]}" for key, text in PROBLEMS.items() if member.get(key)]
         if int(member.get("raft_repairs_uncleared") or 0):
             problems.append(f"data were repaired: {member.get('raft_last_repair', '')}")

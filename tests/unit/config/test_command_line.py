@@ -130,6 +130,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
         ({"raft_writes_refused": ""}, {}, "healthy", ""),
         ({}, FULL, "degraded", "b:1 cannot answer writes: its disk is full"),
         (FULL, FULL, "unavailable", "a:1 cannot answer writes"),
+        ({}, {"raft_machines_refused": "why"}, "degraded", "program of b:1 does not fit the data"),
         ({"raft_commands_refused": "orders.add"}, {}, "degraded", "same code: orders.add"),
         ({}, {"raft_leader_busy_with": "photos.shrink"}, "degraded", "leader: photos.shrink"),
         ({}, {"raft_commands_isolated": "photos.shrink"}, "degraded", "isolation: photos.shrink"),
