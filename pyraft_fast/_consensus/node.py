@@ -65,6 +65,7 @@ from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import (
     ClusterDown,
+    DamagedFile,
     MembershipError,
     RaftException,
     StartError,
@@ -302,7 +303,7 @@ class ConsensusNode:
             case pipe.ClockUpdate(follows_wall, advance_ms):
                 driver.set_clock(follows_wall, advance_ms)
             case pipe.EntriesRequest(request_id, index):
-                self._parent.done(request_id, driver.log_export.read(self.identity.cluster, index))
+                self._parent.done(request_id, self._export(driver, index))
             case pipe.ChangeRequest(request_id, op, nid, addr) if control is not None:
                 self._answer_later(request_id, control.change(op, nid, addr))
             case pipe.TransferRequest(request_id, nid) if control is not None:
@@ -312,6 +313,16 @@ class ConsensusNode:
                 self._answer_later(request_id, self._leave(hands_over))
             case pipe.Shutdown():
                 driver.wake()  # likewise
+
+    def _export(self, driver: Driver, index: int) -> object:
+        """Damage stops the node. If its log was truncated, it must first save its data."""
+        try:
+            return driver.log_export.read(self.identity.cluster, index)
+        except DamagedFile as error:
+            if self._watch is None:
+                raise
+            self._spawn(self._watch.stop_after_check(error))
+            return TryAgain(str(error))
 
     def _status(self) -> dict[str, object]:
         """The figures for INFO."""

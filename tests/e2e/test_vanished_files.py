@@ -10,6 +10,7 @@ import sys
 from collections.abc import Callable
 
 import pytest
+import redis
 
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import StartError
@@ -71,11 +72,17 @@ def test_a_node_stops_when_its_folder_is_replaced_by_a_copy(node: Node) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("is_read", [False, True])
 def test_a_node_whose_log_is_truncated_saves_its_data_and_stops(
-    node: Node, nodes: Callable[..., Node]
+    node: Node, nodes: Callable[..., Node], is_read: bool
 ) -> None:
-    filled(node)
+    client = filled(node).client()
+    client.set("filler", "x" * 20_000)  # or the next write would restore the first block
     os.truncate(next(node.folder.glob("*.log")), 0)  # logrotate's copytruncate
+    if is_read:  # as by an archiver that has just started
+        client.set("after", 1)  # this leaves a hole in the file
+        with pytest.raises(redis.ResponseError, match="corrupt"):
+            client.execute_command("RAFT.ENTRIES", 1)
     ends_with(node, "has truncated")
     (saved,) = set(re.findall(r"its data are saved in (\S+\.dat)", node.text()))
     heir = nodes("2")

@@ -84,6 +84,11 @@ class FileWatch:
             if not found.is_log_in_place:
                 await self._rewrite_log()
 
+    async def stop_after_check(self, error: StorageError) -> None:
+        """Raise `error`, unless a check finds its cause, saves the data and raises StartError."""
+        await self.check()
+        raise error
+
     def _check(self, snapshot: str) -> Findings:
         """Runs in a thread, because the file system may be slow."""
         segments = self._wal.segments
