@@ -99,10 +99,12 @@ class Machines:
 
     def _sets_alarm(self) -> bool:
         shapes = [shape_of(cls) for kind in self._known for cls in classes_of(kind).values()]
-        return any(
-            sets_alarm([one.function for one in shape.methods.values() if one.is_write], shape.kind)
-            for shape in shapes
-        )
+        for shape in shapes:
+            functions = [one.function for one in shape.methods.values() if one.is_write]
+            functions += [shape.kind.migrate, *(step.function for step in shape.steps.values())]
+            if sets_alarm(functions, shape.kind):
+                return True
+        return False
 
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]

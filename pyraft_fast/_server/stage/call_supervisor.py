@@ -79,6 +79,7 @@ class CallSupervisor:
         self._names: dict[str, str] = {}
         self._sandbox: Sandbox | None = None  # it has seen every call so far
         self._log_at = 0.0
+        self._alarm_seconds = 0.0  # left of the process' alarm when the calls began
         self._pid = os.getpid()
         self._is_forked = False  # by the write that is running
         self._stuck_reads: dict[str, tuple[CallId, float]] = {}  # by node, with their expiry
@@ -183,13 +184,20 @@ class CallSupervisor:
     def begin(self, goes_on: bool) -> None:
         """Some calls follow, and then `end`. With `goes_on`, they are the rest of a batch."""
         self.watchdog.begin(True, goes_on)
+        self._watch()
+
+    def _watch(self) -> None:
+        self._alarm_seconds = signal.getitimer(signal.ITIMER_REAL)[0]
         report_crashes(self._mark, self._signalling)
 
     def end(self) -> None:
         report_crashes(None)
         # An alarm that a write has left would end this node later, and then each next leader.
-        if signal.getitimer(signal.ITIMER_REAL)[0] and self._executor.sets_alarm():
-            signal.alarm(0)
+        # With a handler, it may be another thread's, so then the source must show it.
+        if seconds := signal.getitimer(signal.ITIMER_REAL)[0]:
+            is_fatal = signal.getsignal(signal.SIGALRM) == signal.SIG_DFL
+            if (is_fatal and seconds > self._alarm_seconds) or self._executor.sets_alarm():
+                signal.alarm(0)
         self._close_sandbox()
         self.watchdog.end()
 
@@ -224,7 +232,7 @@ class CallSupervisor:
         if suspects.known and (suspects.node_stuck_in(call_id) or suspects.trial_of(call_id, 0)):
             return NotImplemented
         self.watchdog.begin(False)
-        report_crashes(self._mark, self._signalling)
+        self._watch()
         try:
             return self._run_here(call_id, run, words)
         except Interrupted as error:

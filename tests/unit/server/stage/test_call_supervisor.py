@@ -168,6 +168,16 @@ def test_a_method_of_ours_that_a_write_has_scheduled_does_not_stop_the_node(node
         assert "'a'" in client.ask("valves.close a")
 
 
+@pytest.mark.parametrize("node", [Valves], indirect=True)
+def test_a_fatal_alarm_is_cancelled_even_if_no_source_shows_it(node, alarm, monkeypatch):
+    monkeypatch.setattr(signal, "getsignal", lambda number: signal.SIG_DFL)
+    executor = node.engine._service.shard.supervisor._executor
+    monkeypatch.setattr(executor, "sets_alarm", bool)
+    with node.client() as client:
+        client.ask("valves.close a")
+        assert not node.in_loop(alarm)
+
+
 def test_writes_that_set_no_alarm_leave_that_of_the_program_alone(node, alarm):
     with node.client() as client:
         client.ask("photos.add a", "photos.delete missing")
