@@ -6,6 +6,7 @@ from uuid import UUID, uuid4
 
 import pytest
 
+from pyraft_fast import converts
 from pyraft_fast._tools.replay.forecast import forecast
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release, renting
@@ -44,3 +45,33 @@ def test_an_argument_that_would_become_another_member_is_reported(since, count) 
     logged = bench.versions.warnings()
     for warnings in logged, forecast(bench.store, bench.versions, {})["warnings"]:
         assert "".join(warnings).count("has CELLO sent as 2, but declared as 3") == count
+
+
+def test_a_filling_that_has_not_ended_is_announced() -> None:
+    def warnings(before):
+        bench = Bench(machine({"t": dict[str, account(("vat", int, 7))]}), before=before)
+        return " ".join(forecast(bench.store, bench.versions, {})["warnings"])
+
+    def second():
+        kind = machine({"t": dict[str, account(("vat", int, 19))]})
+        return Bench(kind, before=holding(account(), account()(1)))
+
+    unfilled = second()
+    unfilled.versions.apply(None, next(unfilled.versions.entries_at_once(unfilled.lineage)))
+    assert "still being filled" in warnings(unfilled)
+    assert "still being filled" not in warnings(second().migrate())
+
+
+def test_the_new_class_does_not_read_what_an_earlier_one_fills() -> None:
+    token = "token", UUID, field(default_factory=uuid4)
+    first, new = account(("price", float)), account(("price", int), token)
+    old = account(("price", float), ("note", str, ""))
+
+    def convert(value):
+        return new(1, round(value.price))
+
+    convert.__annotations__ = {"value": old}
+    body, earlier = {"step": converts("t")(convert)}, machine({"t": dict[str, old]})
+    kind = machine({"t": dict[str, new]}, body, version=2, earlier=[earlier])
+    bench = Bench(kind, before=holding(first, first(1, 2.5)))
+    assert not forecast(bench.store, bench.versions, {})["refused"]
