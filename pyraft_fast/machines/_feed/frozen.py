@@ -27,6 +27,7 @@ class FrozenItems:
         self.view = view
         self._names = list(dict.keys(view.data))
         self._stored = list(dict.values(view.data))
+        self._first_defaults = view.first_defaults
         self._by_key: dict[Any, Any] | None = None
         self._shared_values: list[Any] | None = None
 
@@ -38,7 +39,10 @@ class FrozenItems:
 
     def _values(self) -> Iterator[Any]:
         # The store packs strings that have wide characters.
-        return (unpacked(item)[1] if type(item) is Packed else item for item in self._stored)
+        values = (unpacked(item)[1] if type(item) is Packed else item for item in self._stored)
+        if self._first_defaults is None:
+            return values
+        return map(self._first_defaults.completed, map(self.view.form_of, self._names), values)
 
     def by_key(self) -> Mapping[Any, Any]:
         """The values in their stored form."""

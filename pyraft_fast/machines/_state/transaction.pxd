@@ -70,6 +70,7 @@ cdef class StoreView:
     cdef public list views
     cdef public object conversion
     cdef public bint is_incomplete
+    cdef public object first_defaults
     cdef public object key
     cdef tuple alone
     cdef public Overlay overlay

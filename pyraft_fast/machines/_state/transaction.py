@@ -248,6 +248,7 @@ class StoreView:
         self.conversion: Any = None  # while some items still have an earlier version's type
         # The items may lack a field whose default is generated; see `_versions.completion`.
         self.is_incomplete = False
+        self.first_defaults: Any = None  # while they may lack one that this class has changed
         self.key: Any = title  # wakes blocked callers that looked at all items
         self.alone = (self,)
         self.overlay: Overlay | None = None  # while a call on the stage uses this part
@@ -272,7 +273,7 @@ class StoreView:
         else:
             stored = self.store.find(name) if self.ends else get_untracked(self.data, name)
         if self.conversion is None or stored is None or (overlay and name in overlay.items):
-            return stored
+            return stored if self.first_defaults is None else self.with_first(name, stored)
         return self.conversion.current(name, stored)
 
     def raw(self, name: str) -> Any:
@@ -282,11 +283,17 @@ class StoreView:
             return overlay.items[name]
         stored = get_untracked(self.data, name)
         if self.conversion is None or stored is None:
-            return stored
+            return stored if self.first_defaults is None else self.with_first(name, stored)
         try:
             return self.conversion.current(name, stored)
         except CommandError:  # commands that fetch this item report the error
             return None
+
+    def with_first(self, name: str, stored: Any) -> Any:
+        """A stored form with the defaults that it had first; see `_versions.first_defaults`."""
+        if self.first_defaults is None or stored is None:
+            return stored
+        return self.first_defaults.completed(self.form_of(name), stored)
 
     def has_deadlines(self) -> bool:
         """Whether any item may expire, not counting what the running command has set."""

@@ -30,6 +30,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     labels: dict[str, Labels] = {}  # by field
     defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
     complete: list[str] = []  # the fields whose values are known to have every default stored
+    first_defaults: dict[str, dict[str, bytes]] = {}  # of the others, by field and path
     is_computed: bool = False  # the tables that are being converted have their values in a store
     former: list[int] = []  # checksums of the other schemas that this version has had
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path

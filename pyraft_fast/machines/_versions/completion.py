@@ -56,7 +56,7 @@ def fills(
         try:
             form = view.form_of(name)
             is_due = stored and (not is_urgent or _lacks_generated(form, stored))
-            completed = _completed(form, stored) if is_due else stored
+            completed = _completed(form, view.with_first(name, stored)) if is_due else stored
             if completed and isinstance(view, TimerTable):
                 completed = view.completed(completed)
         except (MemoryError, Interrupted):

@@ -19,6 +19,7 @@ from pyraft_fast.machines._classes.timers import commands_in
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
+from pyraft_fast.machines._versions.first_defaults import FirstDefaults
 from pyraft_fast.machines._versions.release import Release, is_timers
 from pyraft_fast.machines._versions.schema import (
     REDECLARE,
@@ -70,6 +71,7 @@ class Lineage:
         entry = self._entry = catalog.decode(self._stored)
         for release in self.releases.values():
             release.machine._fields.defaults = release.shape.defaults | self._kept_defaults(release)
+            self._restore_defaults(release)
             lacking = {*release.with_generated} - self._complete(release)
             release.machine._fields.is_incomplete = bool(lacking - release.tables.keys())
             for name, table in release.tables.items():
@@ -92,6 +94,22 @@ class Lineage:
         defaults = self._entry.defaults
         names = defaults and self._kept_fields(release)
         return {name: unpackb(default) for name, default in defaults.items() if name in names}
+
+    def _first_defaults(self, release: Release, field: str) -> dict[str, bytes]:
+        """The defaults that a field's values get while it is filled, if a class is in charge."""
+        first = self._entry.first_defaults.get(field, {})
+        first = first if first and field in self._kept_fields(release) else {}
+        return {path: first.get(path, own) for path, own in release.defaults[field].items()}
+
+    def _restore_defaults(self, release: Release) -> None:
+        for view in release.machine._fields, *release.tables.values():
+            view.first_defaults = None
+        for field in self._entry.first_defaults.keys() & release.with_defaults:
+            changed = self._first_defaults(release, field).items() - release.defaults[field].items()
+            if changed:
+                view = release.part_of(field)
+                view.first_defaults = view.first_defaults or FirstDefaults()
+                view.first_defaults.add(view.form_of(field), dict(changed))
 
     def _complete(self, release: Release) -> set[str]:
         """The fields whose values lack none of the defaults of a class."""
@@ -124,6 +142,8 @@ class Lineage:
             found["removed"], found["calls"] = self._removed(release), entry.calls | release.calls
             found["dropped"] = sorted(release.dropped.keys() & entry.dropped)
             found["secrets"], found["withdrawn"] = release.secrets, self._withdrawn(release)
+            due = {*release.with_defaults} - {*found["complete"], *release.shape.timers}
+            found["first_defaults"] = {name: self._first_defaults(release, name) for name in due}
         return found
 
     def _replaced(self, release: Release) -> list[str]:
@@ -200,7 +220,8 @@ class Lineage:
     def filled(self, release: Release, field: str, has_changed: bool) -> list[Any]:
         """The step that ends the completion of a field, with its arguments."""
         dropped = [path for path in self._dropping(release) if release.dropped[path] == field]
-        return ["filled", field, has_changed and field in release.with_generated, *dropped]
+        is_news = field in release.with_generated or bool(release.part_of(field).first_defaults)
+        return ["filled", field, has_changed and is_news, *dropped]
 
     def overruled_defaults(self) -> list[str]:
         """The single values that were never set, and keep another default than their class has."""

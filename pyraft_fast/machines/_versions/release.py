@@ -20,6 +20,7 @@ from pyraft_fast.machines._values.traits import holds_secret
 from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.evolution import Evolution
+from pyraft_fast.machines._versions.first_defaults import constant_defaults
 from pyraft_fast.machines._versions.schema import (
     Labels,
     Schema,
@@ -160,6 +161,12 @@ class Release:
     def labels(self) -> dict[str, Labels]:
         """The stored values of enum members and the stored names of attributes, by field."""
         return labels_of(self.shape)
+
+    @cached_property
+    def defaults(self) -> dict[str, dict[str, bytes]]:
+        """The constant defaults of its records, by field and path."""
+        forms = self.shape.value_forms
+        return {name: constant_defaults(forms[name]) for name in self.with_defaults}
 
     @cached_property
     def calls(self) -> dict[str, Labels]:

@@ -102,23 +102,13 @@ def labels_of(shape: Shape) -> dict[str, Labels]:
     return {name: names for name, names in found.items() if names}
 
 
-def labels(
-    codec: Codec, path: str = "", outer: tuple[Codec, ...] = (), is_argument: bool = False
-) -> Labels:
-    """The members of the enums in a type, and the fields that are stored under another name.
-
-    A timer's arguments have no schema, so their labels also tell how each part is read.
-    """
-    own: dict[str, str] = {}
+def places_in(
+    codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()
+) -> Iterator[tuple[str, Codec, bool]]:
+    """The parts of a type with their paths. The flag is False for a record inside itself."""
+    yield path, codec, codec not in outer
     inner: list[tuple[str, Codec]] = []
     match codec:
-        case Scalar():
-            enums = [info.cls for info in codec.infos if isinstance(info, kinds.EnumType)]
-            own = {
-                name: repr(member.value)
-                for cls in enums
-                for name, member in cls.__members__.items()
-            }
         case ItemsCodec():
             inner = [("[]", codec.item)]
         case TupleCodec():
@@ -130,16 +120,31 @@ def labels(
                     for member in codec.tags}  # fmt: skip
             inner = [(tags.get(member, ""), member) for member in codec.members]
         case RecordCodec() if codec not in outer:
-            slots, outer = [field for field, _ in codec.fields], (*outer, codec)
             inner = [(f".{field.stored_name}", child) for field, child in codec.fields]
+            outer = (*outer, codec)
+    for step, child in inner:
+        yield from places_in(child, path + step, outer)
+
+
+def labels(root: Codec, start: str = "", is_argument: bool = False) -> Labels:
+    """The members of the enums in a type, and the fields that are stored under another name.
+
+    A timer's arguments have no schema, so their labels also tell how each part is read.
+    """
+    found: Labels = {}
+    for path, codec, is_outermost in places_in(root, start):
+        own: dict[str, str] = {}
+        if isinstance(codec, Scalar):
+            enums = [info.cls for info in codec.infos if isinstance(info, kinds.EnumType)]
+            own = {name: repr(one.value) for cls in enums for name, one in cls.__members__.items()}
+        elif isinstance(codec, RecordCodec) and is_outermost:
+            slots = [field for field, _ in codec.fields]
             own = {slot.name: slot.stored_name for slot in slots if slot.name != slot.stored_name}
             if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
                 own[KEY_FIELDS] = f"({', '.join(slot.stored_name for slot in slots)})"
-    own |= _readings(codec) if is_argument else {}
-    found = {path: own} if own else {}
-    for step, child in inner:
-        for place, names in labels(child, path + step, outer, is_argument).items():
-            found[place] = found.get(place, {}) | names
+        own |= _readings(codec) if is_argument else {}
+        if own:
+            found[path] = found.get(path, {}) | own
     return found
 
 

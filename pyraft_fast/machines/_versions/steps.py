@@ -106,7 +106,8 @@ class MigrationSteps:
             self._transaction.feed.replaced()
         removed = {path: kind for path, kind in self._entry.removed.items() if path not in dropped}
         entry = self._entry.but(removed=removed, dropped=sorted({*self._entry.dropped, *dropped}))
-        return entry.but(complete=sorted({*entry.complete, field}))
+        first = {name: paths for name, paths in entry.first_defaults.items() if name != field}
+        return entry.but(complete=sorted({*entry.complete, field}), first_defaults=first)
 
     # Converting in place; see `conversion`
 

@@ -43,3 +43,17 @@ def test_filling_goes_on_beside_a_node_of_the_next_release(monkeypatch, does_can
         assert cluster.client().send("m.get", COUNT - 1).error.startswith("TRYAGAIN")
         cluster.run(20)
         assert len({cluster.client(node).call("m.get", COUNT - 1) for node in cluster.nodes}) == 1
+
+
+def test_a_hotfix_of_the_default_leaves_old_items_as_they_read(monkeypatch) -> None:
+    monkeypatch.setattr(completion, "PAGE_NAMES", 1)
+    with Cluster(machines=release()) as cluster:
+        cluster.client().call("m.add")
+        for default in "first", "second":
+            for node in (*cluster.followers(), cluster.leader()):
+                cluster.wait_ready(cluster.restart(node, machines=release(("ref", str, default))))
+            cluster.run_until(lambda: "filling" in str(cluster.client().call("raft.versions")))
+        for _ in "during", "after":
+            read = {cluster.client(node).call("m.get", COUNT - 1) for node in cluster.nodes}
+            assert read == {"first"}
+            cluster.run_until(lambda: "filling" not in str(cluster.client().call("raft.versions")))

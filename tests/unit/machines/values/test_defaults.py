@@ -14,6 +14,7 @@ from msgspec import Meta
 
 from pyraft_fast import Index, Machine, Table, converts, read, write
 from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._feed.frozen import FrozenItems
 from pyraft_fast.machines._values.records import varies
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.migration import Migration
@@ -23,6 +24,7 @@ from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, release
 
 GENERATED = ("id", UUID, field(default_factory=uuid4))
+EUROS = ("currency", str, "EUR")
 
 
 SHAPES = {
@@ -46,6 +48,65 @@ def test_a_field_keeps_the_default_that_it_came_with(shape: str) -> None:
         run = release(run, {"t": Table[str, kind], "one": list[kind]}).migrate()
         assert run(lambda m: [unwrap(one).currency for one in (m.t["a"], *m.one)]) == ["EUR"] * 2
     assert run(lambda m: m.t.seconds_left("a")) == 9
+
+
+def half_filled(fields) -> Bench:
+    """Release 2 is recorded with `currency="EUR"`, and release 3 has "USD" before any filling."""
+    first, second, third = (account(*new) for new in ((), [EUROS], [("currency", str, "USD")]))
+    run = Bench(machine(*fields(first)[:2])).migrate()
+    run(fields(first)[2])
+    run = Bench(machine(*fields(second)[:2]), before=run)
+    run.versions.apply(None, next(run.versions.entries_at_once(run.lineage)))
+    run = Bench(machine(*fields(third)[:2]), before=run)
+    run.versions.examine()
+    return run
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_a_default_that_changes_during_the_filling_reaches_no_old_item(shape: str) -> None:
+    hint, wrap, unwrap = SHAPES[shape]
+
+    def fields(kind):
+        def put(m):
+            m.t.update(a=wrap(kind(5)), b=wrap(kind(6)))
+            m.one = [wrap(kind(7))]
+
+        return {"t": dict[str, hint(kind)], "one": list[hint(kind)]}, {}, put
+
+    def currencies(m):
+        return [unwrap(one).currency for one in (*m.t.values(), *m.one)]
+
+    run = half_filled(fields)
+    assert run.directly(lambda m: unwrap(m.t["b"]).currency) == "EUR"
+    table = run.lineage.newest.tables["t"]
+    assert unwrap(FrozenItems(table).decode(table.form)["b"]).currency == "EUR"
+    run(lambda m: setattr(unwrap(m.t["a"]), "cents", 9))
+    assert run.migrate()(currencies) == ["EUR"] * 3
+    assert not run.lineage.entry.first_defaults
+
+
+def test_an_index_has_the_first_default_during_the_filling() -> None:
+    def fields(kind):
+        body = {"by": Index("t", "currency")} if hasattr(kind, "currency") else {}
+        return {"t": dict[str, kind]}, body, lambda m: m.t.update(a=kind(5))
+
+    run = half_filled(fields)
+    for _ in "before", "after":
+        assert run(lambda m: [len(m.by.keys(name)) for name in ("EUR", "USD")]) == [1, 0]
+        run.migrate()
+
+
+def test_records_that_are_stored_by_position_keep_their_first_defaults() -> None:
+    def start(before, *fields):
+        kind = msgspec.defstruct("Row", [("n", int), *fields], array_like=True)
+        return kind, Bench(machine({"t": dict[str, kind]}), before=before)
+
+    first, run = start(None)
+    run.migrate()(lambda m: m.t.update(a=first(1)))
+    _, run = start(run, ("note", str, "none"), ("vat", int, 19))
+    run.versions.apply(None, next(run.versions.entries_at_once(run.lineage)))
+    third, run = start(run, ("note", str, "none"), ("vat", int, 7))
+    assert run.migrate()(lambda m: m.t["a"]) == third(1, "none", 19)
 
 
 class Sparse(msgspec.Struct, omit_defaults=True):

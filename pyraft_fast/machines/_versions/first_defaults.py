@@ -1,0 +1,75 @@
+"""Keeps a new field's first default until the leader has stored it in all old items.
+
+Release 2 adds `vat: int = 19`, and release 3 changes that to 7 while half of the invoices still
+lack the field. They have read 19, and must go on doing so. So the catalog has the defaults of a
+field's records for as long as it is being filled; see `completion`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+from msgspec import UNSET, ValidationError
+
+from pyraft_fast.machines._values.codecs import ENCODE, STORE, Codec, RecordCodec
+from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.records import RecordField
+from pyraft_fast.machines._values.unknown_fields import Record, records_in
+from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.schema import places_in
+
+
+def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:
+    for path, record, is_outermost in places_in(form.codec):
+        for field, codec in record.fields if isinstance(record, RecordCodec) else ():
+            if is_outermost and field.has_default and not field.is_generated:
+                yield f"{path}.{field.stored_name}", record, field, codec
+
+
+def constant_defaults(form: ValueType) -> dict[str, bytes]:
+    """The stored form of the defaults of a type's records by path, unless they are generated."""
+    found = {}
+    for path, _, field, codec in _fields(form):
+        with suppress(Exception):  # as in `phone: str = None`, or from the program's factory
+            value = field.default({}) if field.default and field.missing is UNSET else field.missing
+            found[path] = encode(codec.lower(value, STORE))
+    return found
+
+
+class FirstDefaults:
+    """Adds the defaults that a class has changed to the values of one store that lack them."""
+
+    def __init__(self) -> None:
+        self._first: dict[tuple[Codec, str], bytes] = {}
+
+    def add(self, form: ValueType, changed: dict[str, bytes]) -> None:
+        """Add the first defaults of one field of the machine, by path."""
+        for path, record, field, _ in _fields(form):
+            if path in changed:
+                self._first[record, field.stored_name] = changed[path]
+
+    def completed(self, form: ValueType, stored: Any) -> Any:
+        """A stored value with those defaults."""
+        if not form.classes or type(stored) is not bytes:
+            return stored
+        data, is_changed = decode(stored), False
+        with suppress(ValidationError):  # the command that decodes it reports that
+            for record in [*records_in(form.codec, data, form.fetch(stored))]:
+                is_changed |= self._complete(record)
+        return encode(data) if is_changed else stored
+
+    def _complete(self, record: Record) -> bool:
+        codec, data, size = record.codec, record.data, len(record.data)
+        lacking = [pair for pair in codec.fields if pair[0].stored_name not in codec.by_name(data)]
+        for field, inner in lacking:
+            first = self._first.get((codec, field.stored_name))
+            if not codec.is_array:
+                data |= {} if first is None else {field.stored_name: decode(first)}
+            elif field.is_generated:  # so the later positions must stay open, too
+                break
+            else:
+                own = inner.lower(getattr(record.value, field.name), ENCODE)
+                data.append(own if first is None else decode(first))
+        return len(data) > size
