@@ -389,6 +389,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     lines = [(f"raft_{shown}", info.get(name, "")) for shown, name in _RAFT_LINES.items()]
     lines.append(("raft_ready", int(info.get("unready") == "")))
     lines.append(("raft_unready", info.get("unready", "")))
+    lines.append(("raft_last_snapshot_failed", int(not info.get("last_save_ok", True))))
     lines.append(("raft_replaying", int(bool(info.get("replaying")))))
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",

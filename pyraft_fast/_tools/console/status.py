@@ -33,6 +33,10 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
 UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"
+UNSAVED: Final = (
+    "could not write its last snapshot, so its Raft log cannot shrink; fix the cause that it has "
+    "logged, and send it BGSAVE"
+)
 ASKED_AT_ONCE: Final = 32
 CONNECT_SECONDS: Final = 0.5
 Info = dict[str, str]
@@ -174,6 +178,8 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
             problems.append(f"{address} is not ready: {why}")
         if why := member.get("raft_machines_refused"):
             problems.append(f"the program of {address} does not fit the data: {why}")
+        if member.get("raft_last_snapshot_failed") == "1":
+            problems.append(f"{address} {UNSAVED}")
         problems += [f"{text}: {member[key]}" for key, text in PROBLEMS.items() if member.get(key)]
         if int(member.get("raft_repairs_uncleared") or 0):
             problems.append(f"data were repaired: {member.get('raft_last_repair', '')}")

@@ -141,6 +141,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
             "degraded",
             "repaired: why",
         ),
+        ({}, {"raft_last_snapshot_failed": "1"}, "degraded", "b:1 could not write its last snap"),
         ({}, {"raft_unready": "why"}, "degraded", "b:1 is not ready: why"),
         (*[{"raft_unready": "why", "raft_replaying": "1"}] * 2, "unavailable", "not ready: why"),
         ({}, timers(0, 0, 0), "healthy", ""),
