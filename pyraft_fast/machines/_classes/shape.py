@@ -8,6 +8,7 @@ import threading
 import zlib
 from collections import ChainMap, Counter, defaultdict, deque
 from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
+from contextlib import suppress
 from functools import partial
 from itertools import pairwise
 from types import FunctionType
@@ -510,6 +511,19 @@ def _check_rest(kind: type[Machine], known: set[str]) -> None:
                 "changes to %s.%s would be lost: annotate it with its type to make it part of the "
                 "state, or with ClassVar if it is a constant", kind.__name__, name,
             )  # fmt: skip
+        if _wraps_command(name, value):
+            logger.warning(
+                "%s.%s is no command, because another decorator is above @write or @read; move it "
+                "below", kind.__name__, name,
+            )  # fmt: skip
+
+
+def _wraps_command(name: str, value: Any) -> bool:
+    inner = [inspect.getattr_static(value, "__wrapped__", None)]
+    for cell in value.__closure__ or () if isinstance(value, FunctionType) else ():
+        with suppress(ValueError):  # the cell is empty
+            inner.append(cell.cell_contents)
+    return any(type(one) is Command and one.__name__ == name for one in inner)
 
 
 def _check_plain(function: Callable[..., Any], called: str) -> None:

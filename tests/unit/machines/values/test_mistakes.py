@@ -5,6 +5,7 @@ from dataclasses import dataclass, make_dataclass
 from datetime import date, datetime, timezone
 from decimal import Decimal
 from enum import Enum
+from functools import cache
 from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
@@ -241,6 +242,16 @@ def test_a_subclass_that_loses_its_version_is_logged(caplog) -> None:
 
     shape_of(Derived)
     assert "Derived states no version" in caplog.text
+
+
+@pytest.mark.parametrize("decorator", [cache, lambda method: lambda self: method(self)])
+def test_a_decorator_that_hides_a_command_is_logged(caplog, decorator) -> None:
+    def ring(self) -> None: ...
+
+    assert "ring" in shape_of(machine({}, {"ring": write(ring)})).methods
+    assert not caplog.text
+    shape_of(machine({}, {"ring": decorator(write(ring))}))
+    assert "M.ring is no command" in caplog.text
 
 
 @dataclass(frozen=True)
