@@ -2,7 +2,8 @@
 
 A field may be removed, because its data stay as those of an unknown field. A type may be widened.
 But if `title` vanishes and `subject` appears with the same type, that is probably a rename. If it
-were accepted, every subject would seem empty.
+were accepted, every subject would seem empty. With another type, the names must be alike, as
+`price` and `price_cents` are.
 """
 
 from __future__ import annotations
@@ -119,12 +120,14 @@ class Evolution:
 
         Among several fields the advice guesses none, since a wrong line would swap their data.
         """
-        fitting = [
+        came = {other: new for other, new in came.items() if not self._is_apart(_name(other))}
+        same = [
             other
             for other, new in came.items()
-            if not self._is_apart(_name(other))
-            and (self._fits(old, new) or (TABLE in old and _keys(old) == _keys(new)))
-        ]  # fmt: skip
+            if self._fits(old, new) or (TABLE in old and _keys(old) == _keys(new))
+        ]
+        unseen = (other for other in came if where + other not in self._earlier)
+        fitting = same or [other for other in unseen if _are_alike(_name(part), _name(other))]
         fresh = [other for other in fitting if where + other not in self._earlier]
         if where + part in self._dropped or not fresh:
             self.removed[where + part] = old  # a rollback goes ahead in spite of any losses
@@ -137,7 +140,9 @@ class Evolution:
             name = self._unused(path)
         renamed, apart = (_line(own, came[other], one) for one in (stored, f'name="{name}"'))
         advice = f"declare `{renamed}`; if that is another field"
-        if gone > 1 or fitting[1:]:
+        if not same:
+            advice = f"its new type takes a migration; if {own} is a new field"
+        elif gone > 1 or fitting[1:]:
             advice = f"give its new name `Stored({stored})`; if {own} is a new field"
         loss = f"{where}{part} is stored, but no longer declared"
         self.losses.append(f"{loss}. {RENAMED}, {advice}, `{apart}`{KEEP}")
@@ -179,6 +184,15 @@ class Evolution:
 
 def _name(path: str) -> str:
     return path.rpartition(".")[2]
+
+
+def _are_alike(name: str, other: str) -> bool:
+    """Whether two names have a word in common, as "tag" and "tags" do, but not "at" or "is"."""
+    ours, theirs = (
+        {word.lower().removesuffix("s") for word in re.findall(r"[A-Za-z][a-z]{2,}", one)}
+        for one in (name, other)
+    )
+    return bool(ours & theirs)
 
 
 def _may_widen_keys(where: str, old: Type, new: Type) -> bool:

@@ -109,6 +109,21 @@ def test_a_field_may_take_the_place_of_another_if_the_class_says_so(cluster: Clu
     assert deployed(cluster, PROGRAM) == SHOWN
 
 
+@pytest.mark.parametrize(
+    ("old", "new"), [("votes", "vote_log"), ("votes", "lastVote"), ("opened", "opened_by")]
+)
+def test_a_similar_name_with_another_type_is_taken_for_a_rename(cluster: Cluster, old, new) -> None:
+    source = PROGRAM.replace(f"{old}: int = 0", f"{old}: str = ''").replace(old, new)
+    [line] = advised(cluster, source)
+    assert "jam" in deployed(cluster, source.replace(f"{new}: str", line))
+    assert deployed(cluster, PROGRAM) == SHOWN
+
+
+def test_an_unrelated_field_may_come_as_another_goes(cluster: Cluster) -> None:
+    source = PROGRAM.replace("votes: int = 0", "votes: str = ''").replace("votes", "note")
+    assert "note=''" in deployed(cluster, source)
+
+
 def test_a_rename_to_a_name_that_was_rolled_back_is_refused(cluster: Cluster) -> None:
     deployed(cluster, PROGRAM.replace("    votes:", '    subject: str = ""\n    votes:'))
     deployed(cluster, PROGRAM)
