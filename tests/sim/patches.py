@@ -27,6 +27,7 @@ from pyraft_fast._server.link import requests
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast._server.reads import reader as reading
 from pyraft_fast._server.shard import shard
+from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots import snapshot as serving_snapshot
 from pyraft_fast._server.stage import stage
 from pyraft_fast._server.writes import propose
@@ -91,6 +92,8 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
             yield module, "monotonic_ns", lambda: round(simulation.world.now * 1e9) + 1
     if "full memory" in shape.features:
         yield footprint.Footprint, "used_bytes", _used_bytes
+    if simulation.seed % 4 == 2 and shape.features:
+        yield from slow_loads(0.002)
     if "migrations" in shape.features:
         yield from seats.small_steps()
     if "zookeeper" in shape.features:
@@ -112,6 +115,18 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
             else compiled_sizes(shape)
         ),
     )
+
+
+def slow_loads(step_seconds: float) -> Iterator[tuple[object, str, Any]]:
+    """Let other events meet a half-loaded snapshot, as they do with large data."""
+    step = loader.SnapshotLoader._step
+
+    def later(self: Any, *arguments: Any) -> None:
+        self._next_step = self._loop.call_later(step_seconds, step, self, *arguments)
+
+    yield applier, "ITEMS_PER_SLICE", 1
+    yield loader, "SLICE_SECONDS", -1.0
+    yield loader.SnapshotLoader, "_step", later
 
 
 def compiled_sizes(shape: Shape) -> Iterator[tuple[object, str, Any]]:

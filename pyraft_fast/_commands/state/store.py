@@ -575,9 +575,9 @@ class Store:
     def clear(self) -> None:
         """Reset everything that a snapshot holds."""
         self.watches.clear()
-        self.agree(Agreement())
         self.flush()
         self.databases.clear()
+        self.agree(Agreement())  # only now, or its observers would judge the data by another level
         self.scripts.clear()
         self.libraries.clear()
 

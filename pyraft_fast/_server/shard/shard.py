@@ -158,6 +158,7 @@ class Shard:
             update_serving=self._update_serving,
             agreement_changed=self._agreed,
             peer_memory_changed=lambda: self.memory.check(),
+            is_loading=lambda: self.state.is_loading,
             save_copy=lambda saved, path: self.saving.save_copy(saved, path),
             describe=lambda it: it._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill),
         )

@@ -83,6 +83,7 @@ class VersionOwner:
     update_serving: Callable[[], None]
     agreement_changed: Callable[[], None]
     peer_memory_changed: Callable[[], object]
+    is_loading: Callable[[], bool]  # a snapshot
     save_copy: Callable[[Future, str], bool]  # `MigrationHost.save`
     describe: Callable[[Program], Program]  # adds clock and memory
 
@@ -338,9 +339,13 @@ class Versions:
         self._leads, self._is_young = leads, is_young
         if self._asked_level > self.host.store.level:  # repeat that ahead of the waiting writes
             self._proposed = (-1, 0.0)
-        if self.mine.machines:
-            self.find_foreign()  # the log may have filled a field that this class cannot read
+        self._look_again()
         self._follow_up()
+
+    def _look_again(self) -> None:
+        """The log may have filled a field that a class cannot read. Half a snapshot is no proof."""
+        if self.mine.machines and not self.owner.is_loading():
+            self.find_foreign()
 
     def _follow_up(self) -> None:
         """Propose the migrations and the agreement that are due. Not while an entry is applied."""
@@ -349,8 +354,7 @@ class Versions:
 
     def tick(self) -> None:
         """Do the periodic work, about once a second."""
-        if self.mine.machines:
-            self.find_foreign()
+        self._look_again()
         self.announce()
         self._follow_up()
         self._count_databases()

@@ -54,6 +54,7 @@ class Lineage:
         self.last_step: list[Any] = []  # that took effect, with its arguments
         self._stored: bytes | None = None
         self._entry = catalog.CatalogEntry()
+        self._level = 0  # at which it was followed; a snapshot brings its level last
         self.follow_catalog()
 
     # The state
@@ -67,7 +68,7 @@ class Lineage:
 
     def follow_catalog(self) -> None:
         """Set up the defaults and conversions that the catalog names, and end all others."""
-        self._stored = self._catalog.get(self.name)
+        self._stored, self._level = self._catalog.get(self.name), self.transaction.store.level
         entry = self._entry = catalog.decode(self._stored)
         for release in self.releases.values():
             release.machine._fields.defaults = release.shape.defaults | self._kept_defaults(release)
@@ -316,6 +317,8 @@ class Lineage:
 
     def examine(self) -> None:
         """Compare the program with the state, and set `conflict`."""
+        if self._level != self.transaction.store.level:
+            self.follow_catalog()
         version, entry = self.version, self.entry
         release = self.releases.get(version)
         self.conflict = self._unknown(version) if version and release is None else ""

@@ -195,7 +195,7 @@ class Release:
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
         """Why this class cannot use a field that was stored as an entry describes it."""
         level = self.machine._work.store.level
-        if may_grow and level >= LEVEL_MIN:
+        if field not in stored.schema or (may_grow and level >= LEVEL_MIN):
             evolution = self.evolution(field, stored)
             found = evolution.losses or [
                 f"{path} is stored, but no longer declared, which needs RAFT.UPGRADE first"

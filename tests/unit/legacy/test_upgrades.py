@@ -81,7 +81,7 @@ def test_redis_clients_keep_their_answers_until_the_upgrade(level: int, kept: An
     run = Bench(machine({"t": dict[str, int]}, {"pair": read(pair)}), level=level)
     run(lambda m: m.t.update(a=1))
     entries: list[list[Any]] = []
-    owner: Any = SimpleNamespace(write_ahead=entries.append, send_note=None)
+    owner: Any = SimpleNamespace(write_ahead=entries.append, send_note=None, is_loading=bool)
     versions = ReplayingVersions(run.node, HandLoop(), owner, "")
     versions.is_current = True
     versions.find_foreign()

@@ -11,5 +11,5 @@ from tests.sim.loop import HandLoop
 
 
 def rows_of(host: Any) -> DispatchTable:
-    owner = VersionOwner(*[lambda *_: None] * 6, lambda saved, path: False, lambda it: it)
+    owner = VersionOwner(*[lambda *_: None] * 7, lambda saved, path: False, lambda it: it)
     return DispatchTable(host, Versions(host, HandLoop(), owner, ""), COMMANDS)

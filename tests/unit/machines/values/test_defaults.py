@@ -50,6 +50,15 @@ def test_a_field_keeps_the_default_that_it_came_with(shape: str) -> None:
     assert run(lambda m: m.t.seconds_left("a")) == 9
 
 
+def test_a_first_default_is_kept_although_the_catalog_was_read_during_a_load() -> None:
+    first = Bench(machine({"rate": int}, {"rate": 19})).migrate()
+    run = Bench(machine({"rate": int | None}, {"rate": 7}), before=first, level=1)
+    assert run.lineage.entry.version == 1  # as INFO does, before the snapshot's level is known
+    run.store.agree(first.store.agreement)
+    run.versions.examine()
+    assert run.directly(lambda m: m.rate) == 19
+
+
 def half_filled(fields) -> Bench:
     """Release 2 is recorded with `currency="EUR"`, and release 3 has "USD" before any filling."""
     first, second, third = (account(*new) for new in ((), [EUROS], [("currency", str, "USD")]))

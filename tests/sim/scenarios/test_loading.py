@@ -1,0 +1,40 @@
+"""A node does not judge its program by a snapshot that it has only half loaded."""
+
+from __future__ import annotations
+
+from dataclasses import make_dataclass
+
+from pyraft_fast import read, write
+from tests.sim.cluster import Cluster
+from tests.sim.patches import slow_loads
+from tests.unit.machines.bench import machine
+
+
+def release(**values):
+    def put(self) -> None:
+        for name, kind in values.items():
+            getattr(self, name).update({n: kind() for n in range(100)})
+
+    def count(self) -> int:
+        return len(self.notes)
+
+    fields = {name: dict[int, kind] for name, kind in values.items()}
+    return [machine(fields, {"put": write(put), "count": read(count)})]
+
+
+def test_a_field_returns_after_a_rollback_while_a_leader_is_elected(monkeypatch) -> None:
+    for change in slow_loads(0.02):
+        monkeypatch.setattr(*change)
+    old, new = (make_dataclass("Plot", [("n", int, 0), *more]) for more in ([], [("m", int, 0)]))
+    with Cluster(machines=release(t=old, notes=str)) as cluster:
+        cluster.client().call("m.put")
+        for node in (*cluster.followers(), cluster.leader()):
+            cluster.wait_ready(cluster.restart(node, machines=release(t=old)))
+        cluster.run(3)
+        for node in cluster.nodes:
+            cluster.client(node).call("checkpoint")
+        cluster.kill(*cluster.nodes)
+        for node in cluster.nodes:
+            cluster.start(node, machines=release(t=new, notes=str))
+        cluster.wait_ready()
+        assert {cluster.client(node).call("m.count") for node in cluster.nodes} == {100}
