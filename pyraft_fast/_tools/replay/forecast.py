@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, Meaning
 from pyraft_fast._commands.state.store import Store
@@ -47,6 +49,7 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         else:
             changes += removals
             warnings += [*notes, *lineage.stopped_timers(), *_duplicates(lineage)]
+            warnings += _unreadable(lineage)
     return {"changes": changes, "warnings": warnings, "refused": refused + machines.misfit_timers()}
 
 
@@ -79,6 +82,29 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
         for one in found
         for note in one.notes
     ]
+
+
+def _unreadable(lineage: Lineage) -> Iterator[str]:
+    """Types do not tell everything: a field with `compare=False` may merge two keys."""
+    release = lineage.newest
+    for field, form in release.shape.value_forms.items():
+        view, problems = release.part_of(field), []
+        names = [*dict.keys(view.data)] if field in release.tables else [field]
+        for name in names if form.classes else ():
+            try:
+                if (stored := view.raw(name)) is not None:
+                    form.fetch(stored)
+            except Exception as error:
+                problems.append(f"{name!r:.100}: {error}")
+        if field in release.tables and (table := release.tables[field]).spellings is not None:
+            with suppress(TypeError, ValueError):  # such as a NaN of an earlier release
+                keys = Counter(table.names.canonical(table.key_of(name)) for name in names)
+                problems += [f"{key:.100}: several keys equal it" for key in keys if keys[key] > 1]
+        if problems:
+            yield (
+                f"this program cannot use {len(problems):,} of the values in {lineage.name}."
+                f"{field}, such as {problems[0]}"
+            )
 
 
 def _duplicates(lineage: Lineage) -> Iterator[str]:

@@ -11,7 +11,10 @@ import gc
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import NeedsServingThread, TryAgain
+
+logger = get_logger(__name__)
 
 END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
 READ_NAMES: Final = 1 << 14  # hashed at a time
@@ -125,6 +128,7 @@ class Spellings(View):
         super().__init__(table)
         self._names: dict[str, tuple[str, ...]] = {}  # by canonical name, where they differ from it
         self.asked: dict[str, set[str]] = {}  # the same for keys that the running command used
+        self._has_warned = False
 
     def _clear(self) -> None:
         self._names = {}
@@ -142,6 +146,12 @@ class Spellings(View):
             )
             if stored:
                 self._names[canonical] = stored
+            if len(stored) + (canonical in table.data) > 1 and not self._has_warned:
+                self._has_warned = True
+                logger.warning(
+                    "%s has several keys that equal %.100s in this release, so a lookup finds only "
+                    "one of them, and a copy of the dict loses the others", table.title, name,
+                )  # fmt: skip
 
     def find(self, key: Any, name: str) -> str:
         """The name of the item whose key equals `key`, or `name` if there is none."""

@@ -40,6 +40,7 @@ from pyraft_fast.machines._values.plain import (
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
 GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
+MERGED: Final = "differ only in a field that this release lacks or does not compare"
 UTC: Final = timezone.utc
 SEQUENCES: Final = (list, tuple, set, frozenset)
 BUFFERS: Final = (bytearray, memoryview)
@@ -366,8 +367,10 @@ class ItemsCodec(Codec):
         except ValidationError as error:
             raise inside(error, f"[{len(items)}]") from None
         made = items if self.cls is list else self.cls(items)
-        if purpose.has_unknown and purpose.is_stored and len(made) < len(items):
-            raise ValidationError("elements of a set differ only in a field that this one lacks")
+        if len(made) < len(items) and purpose.is_stored and not isinstance(self.item, Scalar):
+            is_merged = len({*map(encode, data)}) > len(made) and not purpose.is_strict
+            if is_merged or purpose.has_unknown:
+                raise ValidationError(f"elements of a set {MERGED}")
         return made
 
 
@@ -483,6 +486,8 @@ class MapCodec(Codec):
                 made[self._lift_key(key, purpose)] = self._item.lift(item, purpose)
         except ValidationError as error:
             raise inside(error, "[...]") from None
+        if self._has_parts and len(made) < len(data) and purpose.is_stored:
+            raise ValidationError(f"keys of a dict {MERGED}")
         return made
 
     def _lift_key(self, key: Any, purpose: Purpose) -> Any:

@@ -8,6 +8,7 @@ import pytest
 
 from pyraft_fast import converts
 from pyraft_fast._tools.replay.forecast import forecast
+from pyraft_fast.errors import TryAgain
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release, renting
 
@@ -60,3 +61,26 @@ def test_the_new_class_does_not_read_what_an_earlier_one_fills() -> None:
     kind = machine({"t": dict[str, new]}, body, version=2, earlier=[earlier])
     bench = Bench(kind, before=holding(first, first(1, 2.5)))
     assert not forecast(bench.store, bench.versions, {})["refused"]
+
+
+@pytest.mark.parametrize("place", ["set", "dict", "table"])
+def test_keys_that_a_release_no_longer_tells_apart_are_not_merged_in_silence(place, caplog) -> None:
+    def start(is_compared, before=None):
+        key = account(("label", str, field(compare=is_compared)), frozen=True)
+        hints = {"set": dict[str, set[key]], "dict": dict[str, dict[key, int]]}
+        return key, Bench(machine({"t": hints.get(place, dict[key, int])}), before=before)
+
+    key, first = start(True)
+    both = {key(1, "gold"): 3, key(1, "black"): 8}
+    stored = {"set": {"a": {*both}}, "dict": {"a": both}, "table": both}[place]
+    first.migrate()(lambda m: m.t.update(stored))
+    assert not forecast(first.store, first.versions, {})["warnings"]
+    key, second = start(False, first)
+    [warning] = forecast(second.store, second.versions, {})["warnings"]
+    assert "cannot use 1 of the values in m.t" in warning
+    if place == "table":
+        second(lambda m: key(1, "red") in m.t)
+        assert "m.t has several keys that equal" in caplog.text
+    else:
+        with pytest.raises(TryAgain, match="does not compare"):
+            second(lambda m: m.t["a"])
