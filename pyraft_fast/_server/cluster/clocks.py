@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from math import inf
 from typing import Any, Final
 
 from pyraft_fast._ipc.system import OS, System
@@ -26,6 +27,7 @@ TOGETHER_MS: Final = 1000  # clocks this close count as agreeing
 MOVED_MS: Final = 250  # a shift that is further off is corrected
 WAIT_SECONDS: Final = 1.5  # for the clocks of a majority
 WRONG_MS: Final = 1000  # a clock that is further off causes a warning
+WARN_SECONDS: Final = 2.5  # after which it does; a shift of the cluster's time takes less
 WARN_AGAIN_SECONDS: Final = 600.0
 UNSET_MS: Final = 20 * 365 * 24 * 3_600_000  # a larger shift means the log's clock is unset
 
@@ -61,6 +63,7 @@ class Clocks:
         self._is_sure = True
         self._since = 0.0  # when this node began to lead
         self._stale_until = 0.0  # the others' shifts may date from before the clock was advanced
+        self._differs_since: float | None = None  # a majority, from the cluster's time
         self._steady_to_log_ms: int | None = None
         self._warn_at: dict[str, float] = {}  # for each clock that is off
 
@@ -137,16 +140,30 @@ class Clocks:
         else:
             self._loop.call_later(0.05, self._link.ask_status, self.update_status)
             return
-        if abs(ahead) > MOVED_MS and majority is not None:
+        if majority is None or abs(ahead) <= MOVED_MS:
+            self._differs_since = None
+        elif self._is_confirmed(majority, self.shift_ms):
+            self._differs_since = None
             self._versions.propose_shift(majority)
 
-    def _others(self) -> Mapping[str, int]:
+    def _is_confirmed(self, majority: int, own: int) -> bool:
+        """Whether a majority still has this shift, in reports that came after it was first seen.
+
+        Otherwise a dead node's last reading could join a clock that went wrong later.
+        """
+        now = self._loop.time()
+        if self._differs_since is None or now > self._differs_since + REPORT_SECONDS:
+            self._differs_since = now
+        again = majority_shift({**self._others(self._differs_since), "": own}, self.voters)
+        return not self._is_sure or (again is not None and abs(again - majority) <= TOGETHER_MS)
+
+    def _others(self, since: float = -inf) -> Mapping[str, int]:
         """The other voters' shifts. Once the log's clock is set, older reports are ignored.
 
         Example: in a new cluster, node 1 leads and sets the log's clock. Nodes 2 and 3 have just
         reported that their wall clocks are 57 years ahead of it.
         """
-        others = self._versions.peers.shifts()
+        others = self._versions.peers.shifts(since)
         if not self._is_sure:
             return others
         latest = self._host.store.shift_ms + UNSET_MS
@@ -162,7 +179,7 @@ class Clocks:
         for who, ms in off.items():
             if abs(ms) <= WRONG_MS:
                 self._warn_at.pop(who, None)
-            elif now >= self._warn_at.setdefault(who, now + WAIT_SECONDS):
+            elif now >= self._warn_at.setdefault(who, now + WARN_SECONDS):
                 self._warn_at[who] = now + WARN_AGAIN_SECONDS
                 way = "ahead of" if ms > 0 else "behind"
                 self._host.log_warn(

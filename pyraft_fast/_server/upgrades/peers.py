@@ -57,9 +57,9 @@ class PeerPrograms:
         since = self._time() - REPORT_SECONDS
         return {nid: report for nid, report in self._received.items() if report[1] > since}
 
-    def shifts(self) -> dict[str, int]:
-        """Recent clock shifts; see `clocks`."""
-        shifts = {nid: program.shift_ms for nid, (program, _) in self.recent().items()}
+    def shifts(self, since: float) -> dict[str, int]:
+        """Recent clock shifts that were reported after a time; see `clocks`."""
+        shifts = {nid: one.shift_ms for nid, (one, at) in self.recent().items() if at > since}
         return {nid: shift_ms for nid, shift_ms in shifts.items() if shift_ms is not None}
 
     def fills(self) -> dict[str, tuple[MemoryStatus, float]]:

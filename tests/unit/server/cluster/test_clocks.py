@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pyraft_fast._server.cluster.clocks import (
     MOVED_MS,
     TOGETHER_MS,
-    WAIT_SECONDS,
+    WARN_SECONDS,
     Clocks,
     majority_shift,
 )
@@ -53,7 +53,7 @@ class Leader:
 
     def __init__(self, others: dict[str, int], **status: Any) -> None:
         self.store = SimpleNamespace(level=2, shift_ms=0, now_ms=1)
-        self.others = others
+        self.others, self.died = others, {}
         self.clock: list[tuple[bool, int]] = []
         self.shifts: list[int] = []
         self.warned: list[str] = []
@@ -69,11 +69,26 @@ class Leader:
         versions: Any = SimpleNamespace(
             announce=lambda: None,
             propose_shift=self.shifts.append,
-            peers=SimpleNamespace(shifts=lambda: self.others),
+            peers=SimpleNamespace(shifts=self.reported),
         )
         self.clocks = Clocks(host, self.loop, link, versions, lambda: None)
         self.clocks.voters = len(others) + 1
         self.clocks.role_changed(True, True)
+
+    def reported(self, since: float) -> dict[str, int]:
+        alive = (nid for nid in self.others if self.died.get(nid, self.loop.now) > since)
+        return {nid: self.others[nid] for nid in alive}
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_only_clocks_that_are_off_at_the_same_time_are_a_majority(is_dead: bool) -> None:
+    leader = Leader({"2": 0, "3": HOUR})
+    leader.died = {"3": leader.loop.now} if is_dead else {}
+    leader.status["clock_shift_ms"] = HOUR
+    for _ in range(2):
+        leader.loop.now += 1
+        leader.clocks.update_status(leader.status)
+    assert leader.shifts == ([] if is_dead else [HOUR])
 
 
 def test_a_clock_that_jumps_is_corrected_and_time_goes_on() -> None:
@@ -88,7 +103,7 @@ def test_a_clock_that_jumps_is_corrected_and_time_goes_on() -> None:
 def test_one_wrong_clock_of_three_is_named_and_nothing_else() -> None:
     leader = Leader({"2": HOUR, "3": MOVED_MS // 2})
     assert leader.clocks.is_settled and not leader.shifts
-    leader.loop.now += WAIT_SECONDS
+    leader.loop.now += WARN_SECONDS
     leader.clocks.update_status(leader.status)
     (line,) = leader.warned
     assert "node 2 is 3600.0 s ahead" in line
@@ -97,7 +112,7 @@ def test_one_wrong_clock_of_three_is_named_and_nothing_else() -> None:
 def test_a_shift_that_is_under_way_is_not_blamed_on_a_clock() -> None:
     leader = Leader({}, clock_shift_ms=HOUR)
     (leader.store.shift_ms,) = leader.shifts
-    leader.loop.now += WAIT_SECONDS
+    leader.loop.now += WARN_SECONDS
     leader.clocks.update_status(leader.status)
     assert not leader.warned
 
@@ -117,7 +132,7 @@ def test_without_a_majority_it_waits_a_moment_and_serves_then() -> None:
     leader = Leader({"2": HOUR}, clock_is_sure=False)
     leader.clocks.voters = 3
     assert not leader.clocks.is_settled and not leader.clock
-    leader.loop.now += WAIT_SECONDS + 1
+    leader.loop.now += WARN_SECONDS + 1
     leader.clocks.update_status(leader.status)
     assert leader.clocks.is_settled and leader.clock == [(False, 0)]
 
