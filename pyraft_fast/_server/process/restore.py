@@ -65,10 +65,13 @@ def has_log(folder: str, nid: str) -> bool:
     return bool(names.segments(os.listdir(folder), nid)) and not is_blank(OS_DISK, folder, nid)
 
 
-def put_beside(path: str, folder: str, nid: str, edit: Callable[[Items], Items] = iter) -> str:
+def put_beside(
+    path: str, folder: str, nid: str, edit: Callable[[Items], Items] = iter, behind_ms: int = 0
+) -> str:
     """Write a new cluster's first snapshot, and return the backup's fingerprint.
 
-    Its items pass through `edit`. Raises StorageError if `path` is not a snapshot.
+    Its items pass through `edit`. The cluster's clocks were `behind_ms` slow when it was made.
+    Raises StorageError if `path` is not a snapshot.
     """
     with failing("read", path), open(path, "rb") as file:
         top = file.read(_TOP_BYTES)  # enough to tell its format
@@ -79,8 +82,9 @@ def put_beside(path: str, folder: str, nid: str, edit: Callable[[Items], Items] 
     else:
         meta = snapshot.verify_snapshot(path)
         agreement = read_agreement(meta.agreement) if meta.agreement else Agreement()
-        now = meta.time_ms + agreement.shift_ms
-        items = _by_the_wall(refuse_part(path, snapshot.read_items(path)), agreement.shift_ms)
+        shift_ms = agreement.shift_ms + behind_ms
+        now = meta.time_ms + shift_ms
+        items = _by_the_wall(refuse_part(path, snapshot.read_items(path)), shift_ms)
         items = advance_counters(items, agreement, max(time.time_ns() // 1000, now * 1000))
     _write(edit(items), now, folder, nid)
     return _fingerprint(path)
@@ -103,10 +107,12 @@ def _write(items: Items, now: int, folder: str, nid: str) -> None:
     snapshot.write_snapshot(target, head, items)
 
 
-def restore(path: str, folder: str, nid: str, edit: Callable[[Items], Items] = iter) -> None:
+def restore(
+    path: str, folder: str, nid: str, edit: Callable[[Items], Items] = iter, behind_ms: int = 0
+) -> None:
     """Prepare a node's next start from this backup. Raises StorageError."""
     refuse_old_groups(folder)
-    message = put_beside(path, folder, nid, edit)
+    message = put_beside(path, folder, nid, edit, behind_ms)
     mark = NodeFile.RESTORE.path(folder, nid)
     with failing("write", mark):
         replace_file(OS_DISK, mark, [message.encode()])

@@ -13,6 +13,7 @@ import os
 import shlex
 import socket
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from typing import Final, TextIO
 
@@ -27,7 +28,7 @@ from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast._storage.manifest import forget_log
 from pyraft_fast._storage.snapshot import snapshot_path
 from pyraft_fast._tools.data.restored_timers import RestoredTimers
-from pyraft_fast._tools.data.rewind import NEVER, find_moment, write_moment
+from pyraft_fast._tools.data.rewind import NEVER, find_moment, later_correction_ms, write_moment
 from pyraft_fast._tools.data.timeline import TIME_HELP, open_history, read_time, shown_time
 from pyraft_fast.errors import ConfigError, StartError, StorageError
 
@@ -89,6 +90,7 @@ def _restore_moment(args: argparse.Namespace, nid: str | None) -> tuple[str, str
     nid = past.nid if nid is None else nid
     try:
         moment = find_moment(past, args.before_index, args.until)
+        behind_ms = later_correction_ms(past, moment.shift_ms, time.time_ns() // 1_000_000)
     finally:
         sys.stderr.writelines(f"warning: {text}\n" for text in past.warnings)
     with _empty_node(args.folder, nid):
@@ -96,7 +98,7 @@ def _restore_moment(args: argparse.Namespace, nid: str | None) -> tuple[str, str
         path = snapshot_path(args.folder, nid, 0, moment.last) + names.TEMPORARY
         try:
             write_moment(past, moment, args.program, args.accept_changes, path)
-            restore(path, args.folder, nid, args.timers.edit)
+            restore(path, args.folder, nid, args.timers.edit, behind_ms)
         except StorageError as error:
             raise type(error)(str(error).replace(f"{path} holds", f"{args.file} holds")) from None
         finally:

@@ -15,6 +15,7 @@ from pyraft_fast._tools.data.timeline import (
     starts,
     surely_before,
     walk,
+    wall_ms_of,
 )
 from pyraft_fast._tools.replay.history import History, StartingPoint
 from pyraft_fast._tools.replay.program import ReplayProgram
@@ -22,6 +23,7 @@ from pyraft_fast.errors import DamagedFile, StorageError
 
 NO_PROGRAM: Final = "-m pyraft_fast"
 NEVER: Final = sys.maxsize
+DRIFT_MS: Final = 2000  # between clocks that count as right
 RECOVER_ADVICE: Final = (  # which refuses a damaged log
     ". If the cluster is gone, `pyraft-fast recover` keeps those entries, which may be acknowledged"
 )
@@ -33,6 +35,7 @@ class Moment(NamedTuple):
     start: StartingPoint
     last: int
     wall_ms: int
+    shift_ms: int  # of the wall clock against the log's
 
 
 def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
@@ -44,6 +47,7 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
         before_index = _first_at(past, before_index, until_ms)
     start, wall_ms = _find_start(past, before_index, until_ms)
     last, problem = start.index, ""
+    time_ms = past.metas[last].time_ms if last else 0
     for entry in walk(past, last):
         if last + 1 == before_index or (entry.wall_ms >= until_ms and not entry.gap):
             break
@@ -51,7 +55,7 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
             problem = f"{entry.gap}: {past.ended}" if past.ended else entry.gap
             break
         if entry.is_committed:
-            last, wall_ms = entry.head.index, entry.wall_ms
+            last, wall_ms, time_ms = entry.head.index, entry.wall_ms, entry.head.time_ms
         elif entry.head.index == last + 1:
             past.warnings.append(
                 f"the log is left out from entry {last + 1} on, because this node's files do not "
@@ -69,7 +73,25 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
         raise StorageError(problem or "the log has no entry before that moment")
     if problem:
         raise _stopped(past, last, problem)
-    return Moment(start, last, wall_ms)
+    return Moment(start, last, wall_ms, wall_ms - time_ms)
+
+
+def later_correction_ms(past: History, shift_ms: int, now_ms: int) -> int:
+    """How far the clocks were set forward after a moment that had this shift. Adds a warning.
+
+    It is 0 if that has put the log's end into the future, since they were right before, then.
+    """
+    ends = [(wall_ms_of(meta), meta.time_ms) for _, meta in sorted(past.metas.items())[-1:]]
+    for entry in walk(past, max(past.metas, default=0)):
+        ends = [(entry.wall_ms, entry.head.time_ms)]
+    for wall_ms, time_ms in ends:
+        if (step_ms := wall_ms - time_ms - shift_ms) > DRIFT_MS and wall_ms <= now_ms + DRIFT_MS:
+            past.warnings.append(
+                f"the clocks were set forward by {step_ms / 1000:,.0f} s after that moment. Keys "
+                "and timers that were set with a duration keep it, as they did in the old cluster"
+            )
+            return step_ms
+    return 0
 
 
 def _first_at(past: History, before_index: int, until_ms: int) -> int:

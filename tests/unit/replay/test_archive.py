@@ -30,7 +30,7 @@ from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast._tools.data import archiver, inspector
 from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name, entries_name
 from pyraft_fast._tools.data.inspector import Inspector
-from pyraft_fast._tools.data.rewind import NEVER, find_moment
+from pyraft_fast._tools.data.rewind import NEVER, find_moment, later_correction_ms
 from pyraft_fast._tools.data.timeline import open_history, read_time, shown_time
 from pyraft_fast.client._rules import ClusterState
 from pyraft_fast.errors import ClusterDown, StorageError
@@ -109,6 +109,21 @@ def test_a_time_that_the_clocks_showed_twice_is_not_guessed(tmp_path: Path) -> N
     with pytest.raises(StorageError, match="--before-index 15 or --before-index 115"):
         moment(tmp_path, second=15)
     assert moment(tmp_path, second=25) == (20, 124)
+
+
+@pytest.mark.parametrize(
+    ("step_ms", "now_ms", "found_ms"),
+    [(100_000, 200_000, 100_000), (100_000, 50_000, 0), (-100_000, 200_000, 0), (300, 200_000, 0)],
+)
+def test_a_later_correction_of_slow_clocks_is_found(tmp_path, step_ms, now_ms, found_ms) -> None:
+    add_backup(tmp_path, 10)
+    add_entries(tmp_path, 11, 19)
+    stepped = Agreement(5, {}, step_ms, 20).encode()
+    add_entries(tmp_path, 20, 20, entry(20, (SYSTEM_OFFSET, [AGREE, 0, stepped])))
+    past = open_history(str(tmp_path), None)
+    shift_ms = find_moment(past, 15, NEVER).shift_ms
+    assert later_correction_ms(past, shift_ms, EPOCH_MS + now_ms) == found_ms
+    assert len(past.warnings) == bool(found_ms)
 
 
 @pytest.mark.parametrize(("last", "second"), [(10, 11), (15, 15), (15, 99)])
