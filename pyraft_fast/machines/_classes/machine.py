@@ -259,7 +259,7 @@ class Machine:
     def __setattr__(self, name: str, value: Any) -> None:
         field = getattr(type(self), name, None)
         if type(field) is Field:
-            self._fields.assign(field.name, value)
+            self._fields.set_field(field.name, value)
             return
         if isinstance(self.__dict__.get(name), Table):
             self.__assign_table(name, value)

@@ -22,6 +22,7 @@ cdef class StoredFields(StoreView):
 
     @cython.locals(form=ValueType)
     cpdef get(self, str name)
+    cpdef set_field(self, str name, value)
 
 
 @cython.collection_type("mapping")  # for `match`

@@ -59,7 +59,7 @@ class Field:
         return self if machine is None else fields_of(machine).get(self.name)
 
     def __set__(self, machine: Any, value: Any) -> None:
-        fields_of(machine).assign(self.name, value)
+        fields_of(machine).set_field(self.name, value)
 
 
 class StoredFields(StoreView):
@@ -88,6 +88,12 @@ class StoredFields(StoreView):
         """The stored form of a field, or of its default."""
         stored = self.found(name)
         return self.default_of(name) if stored is None else stored
+
+    def set_field(self, name: str, value: Any) -> None:
+        """Set a field. The value that follows a None gets no unknown fields from the one before."""
+        self.assign(name, value)
+        if value is None and self.overlay is not None:
+            self.removed.add(name)
 
     def get(self, name: str) -> Any:
         """The value of a field. Raises AttributeError if it is unset and has no default."""

@@ -213,6 +213,22 @@ def test_an_assigned_item_keeps_unknown_fields_unless_its_key_was_removed() -> N
     assert third(lambda m: m.t.copy()) == {"kept": new(2, 7), "removed": new(2, 0)}
 
 
+def test_a_single_value_keeps_unknown_fields_unless_it_was_set_to_none() -> None:
+    old, new = (make_dataclass("R", [("a", int), *more]) for more in ([], [("b", int, 0)]))
+    names = "kept", "emptied", "returned"
+    first = Bench(machine(dict.fromkeys(names, new | None))).migrate()
+    first(lambda m: [setattr(m, name, new(at, 7)) for at, name in enumerate(names)])
+
+    def assign(m):
+        before, m.returned, m.emptied = m.returned, None, None
+        m.kept, m.emptied, m.returned = old(5), old(6), before
+
+    second = Bench(machine(dict.fromkeys(names, old | None)), before=first)
+    second(assign)
+    third = Bench(machine(dict.fromkeys(names, new | None)), before=second)
+    assert third(lambda m: [m.kept, m.emptied, m.returned]) == [new(5, 7), new(6, 0), new(2, 7)]
+
+
 def test_a_copy_that_overwrites_another_item_has_its_originals_unknown_fields() -> None:
     old, new = (make_dataclass("R", [("a", str), *more]) for more in ([], [("b", int, 0)]))
     first = Bench(machine({"t": dict[str, new]})).migrate()
