@@ -50,7 +50,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} reaches no leader"
-          description: Its clients get CLUSTERDOWN. If other nodes have a leader, the network between them and this one is cut.
+          description: Its clients get CLUSTERDOWN. If other nodes have a leader, the network to this one is cut, or it cannot finish joining; its /readyz says which.
 
       - alert: PyraftNodeNotReady
         expr: pyraft_ready == 0 and pyraft_leader_known == 1 and pyraft_replaying == 0

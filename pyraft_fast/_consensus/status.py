@@ -42,6 +42,7 @@ def status_of(
         "peers": _peers(driver, me, is_up),
         "fsync": fsync,
         "is_disk_full": driver.disk_space.holds_up_log,
+        "lacks_room": driver.receiver.lacks_room,
         "is_writing": not driver.disk.is_idle(),
         "wal": driver.disk.stats()._asdict(),
         "cluster": me.cluster,

@@ -30,7 +30,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import Frame, encode_frame
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._serialization import Unsigned, convert
-from pyraft_fast._storage.disk import OS_DISK, Disk, failed, failing
+from pyraft_fast._storage.disk import FULL, OS_DISK, Disk, failed, failing
 from pyraft_fast._storage.snapshot import Meta, PartialSnapshot, prune, verify_snapshot
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
 
@@ -289,6 +289,7 @@ class SnapshotReceiver:
         # The latest acknowledgement and its recipient.
         self._answer: tuple[str, bytes] | None = None
         self._answered_at = 0.0
+        self._unfit_index = 0  # of the last snapshot, if the disk had no room for it
         self._work: asyncio.Queue[tuple[str, SnapshotOffer, int, bytes]] = asyncio.Queue()
         self._task = spawn(self._run(), host.crash)
 
@@ -297,6 +298,11 @@ class SnapshotReceiver:
         """Whether a transfer is making progress."""
         silence = asyncio.get_running_loop().time() - self._answered_at
         return self._partial is not None and silence < 2 * CHECK_SECONDS
+
+    @property
+    def lacks_room(self) -> bool:
+        """Whether this node needs a snapshot that does not fit on its disk."""
+        return self._unfit_index > self._commit()
 
     def close(self) -> None:
         """Stop receiving. The partial file stays on disk, so the transfer can resume."""
@@ -360,6 +366,7 @@ class SnapshotReceiver:
                 self._forget()
                 self._fail(nid, offer, error)
             except StorageError as error:
+                self._unfit_index = offer.index if error.errno in FULL else 0
                 self._keep()
                 self._fail(nid, offer, error)
 
@@ -388,7 +395,7 @@ class SnapshotReceiver:
                 f"receiving the snapshot of index {offer.index} ({offer.total_bytes} bytes) "
                 f"from {nid}",
             )
-        self._offer = offer
+        self._offer, self._unfit_index = offer, 0
         await self._advance(nid, offer, self._partial, "resume")
 
     async def _advance(

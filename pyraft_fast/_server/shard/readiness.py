@@ -37,7 +37,7 @@ class Readiness:
         self._proposer, self._applier = shard.proposer, shard.applier
         self._versions, self._router = shard.versions, shard.rows.router
         self._settings, self._memory = settings, shard.memory
-        self._is_disk_full = False
+        self._is_disk_full = self._lacks_room = False
         self._unanswered = 0  # seconds without a status of consensus
         self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
         self._commit = 0  # a second ago
@@ -66,6 +66,8 @@ class Readiness:
             return str(self._gate.closed)
         if stuck := self._why_stuck():
             return stuck
+        if self._lacks_room:
+            return "the node's disk has no room for the leader's snapshot"
         if self.is_replaying:
             return self.progress()
         if self._roles.current.role == "joining":
@@ -204,6 +206,7 @@ class Readiness:
             self._due, self._is_confirmed = self._target, True
         self._holds_vote = status.get("vote_hold_ms", 0) > 0
         self._is_disk_full = status.get("is_disk_full", False)
+        self._lacks_room = status.get("lacks_room", False)
         self.report()
 
     def report(self) -> None:

@@ -1,4 +1,4 @@
-"""A node does not judge its program by a snapshot that it has only half loaded."""
+"""Nodes that are still getting or loading a snapshot."""
 
 from __future__ import annotations
 
@@ -38,3 +38,17 @@ def test_a_field_returns_after_a_rollback_while_a_leader_is_elected(monkeypatch)
             cluster.start(node, machines=release(t=new, notes=str))
         cluster.wait_ready()
         assert {cluster.client(node).call("m.count") for node in cluster.nodes} == {100}
+
+
+def test_a_node_says_that_it_has_no_room_for_the_snapshot() -> None:
+    with Cluster(tail_entries=0) as cluster:
+        cluster.kill(node := cluster.follower())
+        for key in range(50):
+            cluster.client().call("set", key, "x" * 20_000)
+            cluster.client().call("checkpoint")
+        node.disk.fill(500_000)
+        cluster.start(node)
+        cluster.run(5)
+        assert "no room for the leader's snapshot" in node.info["unready"]
+        node.disk.disarm()
+        cluster.wait_ready(node)
