@@ -11,6 +11,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.registry import Registry
@@ -93,7 +94,9 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
         for name in names if form.classes else ():
             try:
                 if (stored := view.raw(name)) is not None:
-                    form.fetch(stored)
+                    value = form.fetch(stored, notes := noting())
+                    if notes.lacks_default:  # it could not be filled, as with `note: str = None`
+                        form.keep(value)
             except Exception as error:
                 problems.append(f"{name!r:.100}: {error}")
         if field in release.tables and (table := release.tables[field]).spellings is not None:

@@ -84,3 +84,11 @@ def test_keys_that_a_release_no_longer_tells_apart_are_not_merged_in_silence(pla
     else:
         with pytest.raises(TryAgain, match="does not compare"):
             second(lambda m: m.t["a"])
+
+
+@pytest.mark.parametrize(("default", "count"), [(None, 1), ("", 0)])
+def test_a_new_default_that_does_not_fit_its_type_is_reported(default, count) -> None:
+    kind = machine({"t": dict[str, account(("note", str, default))]})
+    bench = Bench(kind, before=holding(account(), account()(1)))
+    warnings = forecast(bench.store, bench.versions, {})["warnings"]
+    assert ["$.note" in warning for warning in warnings] == [True] * count
