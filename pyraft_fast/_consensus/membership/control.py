@@ -187,7 +187,7 @@ class Control:
             if answer.removed:
                 raise MembershipError(
                     f"node {nid} at {addr} was removed from its cluster; stop it, empty its "
-                    "folder and start it again with -e"
+                    "folder and start it again with -e naming a present member"
                 )
             if answer.cluster:
                 raise MembershipError(f"node {nid} at {addr} belongs to a cluster already")

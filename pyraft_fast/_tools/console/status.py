@@ -65,7 +65,8 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     later = named.members[named.members.index(member) + 1 :]
     listed = _raft_infos(named, [*map(str, later)])
     if info["raft_ready"] != "1":  # it may take its peers for down
-        listed = {info.get("raft_node_addr", str(member)): info} | listed | _peer_infos(named, info)
+        listed = {info.get("raft_node_addr", str(member)): info} | listed
+        listed |= _peer_infos(named, max(listed.values(), key=_standing))
     for other in listed:  # a node that is cut off, removed or stuck cannot speak for the others
         if _standing(listed[other]) > _standing(info):
             member = parse_address(other)

@@ -321,3 +321,21 @@ def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch, read
     found = status.fetch(named)
     assert found["health"] == "degraded"
     assert found["problems"] == [f"127.0.0.1:2 {problem}"]
+
+
+@pytest.mark.parametrize("ports", [(1, 2), (2, 1)])
+def test_status_finds_the_cluster_through_a_removed_node_beside_an_empty_one(monkeypatch, ports):
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        port = member.port  # 1 is empty, 2 was removed, and 3 leads
+        fields = {
+            "node_id": port, "node_addr": member, "voters": 3, "term": 1, "leader_addr": "",
+            "ready": int(port == 3), "role": "leader" if port == 3 else "joining",
+            "leader_id": 3 if port == 3 else "", "cluster_id": int(port > 1),
+        }  # fmt: skip
+        fields |= {"peer0": "nid=3,addr=127.0.0.1:3,role=voter,up=False"} if port == 2 else {}
+        return "\n".join(f"raft_{name}:{value}" for name, value in fields.items())
+
+    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in ports])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    assert status.fetch(named)["leader"] == "3"
