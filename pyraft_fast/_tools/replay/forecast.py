@@ -91,7 +91,7 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
     for field, form in release.shape.value_forms.items():
         view, problems = release.part_of(field), []
         names = [*dict.keys(view.data)] if field in release.tables else [field]
-        for name in names if form.classes else ():
+        for name in () if form.is_simple else names:
             try:
                 if (stored := view.raw(name)) is not None:
                     value = form.fetch(stored, notes := noting())

@@ -37,6 +37,8 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     dropped: list[str] = []  # the paths in `drops` whose data have been deleted
     withdrawn: dict[str, Labels] = {}  # rolled-back enum members, by field or by "command()"
     calls: dict[str, Labels] = {}  # what the arguments of its timers stand for, by command
+    # By field and path: is a text a plain `str` in every class so far? The schema does not tell.
+    texts: dict[str, dict[str, bool]] = {}
     secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
 
     @property

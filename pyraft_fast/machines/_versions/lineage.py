@@ -143,9 +143,19 @@ class Lineage:
             found["removed"], found["calls"] = self._removed(release), entry.calls | release.calls
             found["dropped"] = sorted(release.dropped.keys() & entry.dropped)
             found["secrets"], found["withdrawn"] = release.secrets, self._withdrawn(release)
+            found["texts"] = self._texts(release)
             due = {*release.with_defaults} - {*found["complete"], *release.shape.timers}
             found["first_defaults"] = {name: self._first_defaults(release, name) for name in due}
         return found
+
+    def _texts(self, release: Release) -> dict[str, dict[str, bool]]:
+        """Within a version, a class that has parsed a text once may return after a rollback."""
+        known = self._entry.texts if release.version == self._entry.version else {}
+        return {
+            name: {path: own[path] and known.get(name, {}).get(path, True) for path in own}
+            for name, own in release.texts.items()
+            if own
+        }
 
     def _replaced(self, release: Release) -> list[str]:
         """The fields that the migration to a class converts or drops."""
@@ -192,6 +202,8 @@ class Lineage:
         return {name for name in names if release.losses(name, entry)}
 
     def _is_former(self, release: Release) -> bool:
+        if any(release.parsed_texts(name, self._entry) for name in release.texts):
+            return False
         return catalog.checksum([release.schema, release.labels]) in self._entry.former
 
     def is_recorded(self, release: Release) -> bool:
@@ -201,6 +213,7 @@ class Lineage:
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
         has_calls = self._has_calls(release) and entry.secrets == release.secrets
+        has_calls = has_calls and entry.texts == self._texts(release)
         has_calls = has_calls or self.transaction.store.level < rules.TIMER_CALLS
         has_drops = release.dropped.keys() >= {*entry.dropped}
         return has_defaults and has_calls and has_drops and entry.labels == release.labels

@@ -35,6 +35,7 @@ from pyraft_fast.machines._versions.schema import (
     replacements,
     reuses,
     schema_of,
+    texts_in,
 )
 
 
@@ -169,6 +170,20 @@ class Release:
         return {name: constant_defaults(forms[name]) for name in self.with_defaults}
 
     @cached_property
+    def texts(self) -> dict[str, dict[str, bool]]:
+        """See `CatalogEntry.texts`."""
+        return {name: texts_in(form.codec) for name, form in self.shape.value_forms.items()}
+
+    def parsed_texts(self, field: str, stored: catalog.CatalogEntry) -> list[str]:
+        """The texts that were stored as they came, and that this class would parse."""
+        start, before = field + "[]" * (field in self.tables), stored.texts.get(field, {})
+        return [
+            f"{start}{path} is stored as str, but declared as a type that may change its text"
+            for path, is_plain in self.texts.get(field, {}).items()
+            if before.get(path) and not is_plain
+        ]
+
+    @cached_property
     def calls(self) -> dict[str, Labels]:
         """The positions and labels of the parameters of commands with enums, or for timers."""
         found: dict[str, Labels] = {}
@@ -205,6 +220,7 @@ class Release:
             found = losses(field, stored.schema[field], self.schema.get(field), may_grow)
         own = self.labels.get(field, {})
         found = found or relabelings(field, stored.labels.get(field, {}), own)
+        found = found or self.parsed_texts(field, stored)
         return found or reuses(field, stored.withdrawn_from(field), own)
 
     def misread_calls(self, stored: catalog.CatalogEntry) -> list[str]:

@@ -22,7 +22,7 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._values.rare_codecs import Deque
+from pyraft_fast.machines._values.rare_codecs import Deque, Foreign
 from pyraft_fast.machines._values.value_type import ValueType
 
 Type = dict[str, Any]
@@ -146,6 +146,15 @@ def labels(root: Codec, start: str = "", is_argument: bool = False) -> Labels:
         if own:
             found[path] = found.get(path, {}) | own
     return found
+
+
+def texts_in(root: Codec) -> dict[str, bool]:
+    """The paths of a type's texts, with False for a class that may rewrite them, like `HttpUrl`."""
+    return {
+        path: not isinstance(codec, Foreign) or hasattr(codec.cls, "get_secret_value")
+        for path, codec, _ in places_in(root)
+        if isinstance(codec, Scalar) and codec.allows(kinds.StrType)
+    }
 
 
 def relabelings(where: str, old: Labels, new: Labels, kept: str = "stored") -> list[str]:
