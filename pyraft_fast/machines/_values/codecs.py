@@ -586,6 +586,12 @@ class RecordCodec(Codec):
         """The fields of a dict or of another class, such as an earlier version of this one."""
         given, lacking = records.fields_in(value), []
         unused = {*given} - {*self.tag, TAG}
+        if hasattr(value, "__dict__") and not isinstance(value, dict):  # as after `old.due = 5`
+            added = records.own_attributes(value) - given.keys()
+            for slot in self._slots:
+                if slot.name in added and slot.stored_name not in given:
+                    given[slot.stored_name] = getattr(value, slot.name)
+                    unused.add(slot.stored_name)
         for slot in self._slots:
             names = unused & {slot.stored_name, slot.shown_name}
             lacking += [] if names else [slot.name]

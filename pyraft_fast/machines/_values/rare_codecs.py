@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import operator
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from copy import deepcopy
 from enum import Enum
 from functools import cached_property, partial, reduce
-from typing import Any, Final, get_args
+from typing import Any, Final, get_args, get_origin
 
 import msgspec
 from msgspec import ValidationError
@@ -51,6 +51,7 @@ class Foreign(Scalar):
         self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
         if not self.is_text:
             self.infos[0] = kinds.CustomType(cls)
+        self._is_iterable = (get_origin(cls) or cls) is Iterable
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
 
@@ -81,6 +82,12 @@ class Foreign(Scalar):
         return data
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
+        value = self._validated(data)
+        if self._is_iterable and value is not None:  # a loop would use up pydantic's iterator
+            return models.called(list, value)
+        return value
+
+    def _validated(self, data: Any) -> Any:
         if data is None and self.is_optional:
             return None
         if self._literals and repr(data) in self._literals:

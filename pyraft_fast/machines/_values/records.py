@@ -228,8 +228,8 @@ def _check_constants(names: tuple[str, ...], value: Any) -> None:
 
 
 def takes_attributes(cls: Any) -> bool:
-    """Whether a dataclass's instances can get attributes that no hook derives at each load."""
-    is_plain = dataclasses.is_dataclass(cls) and not post_init_of(cls)
+    """Whether a record's instances can get attributes that no hook derives at each load."""
+    is_plain = models.is_model(cls) or (dataclasses.is_dataclass(cls) and not post_init_of(cls))
     return is_plain and cls.__dictoffset__ != 0
 
 

@@ -19,6 +19,7 @@ from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import account
 
 
 @dataclass(frozen=True)
@@ -341,3 +342,11 @@ def test_only_a_python_callers_answer_has_the_bound_of_a_deque() -> None:
     form, recent = ValueType(deque[int], "an answer"), deque([1], maxlen=2)
     assert form.take(form.reply(recent, is_typed=True)).maxlen == 2
     assert form.reply(recent, is_typed=False) == [1]
+
+
+def test_an_attribute_that_is_added_to_an_earlier_record_fills_the_declared_field() -> None:
+    old, new = account()(100), account(("deposit", int, 0))
+    old.deposit = 50
+    run = Bench(machine({"t": dict[str, new]}))
+    run(lambda m: m.t.update(a=old))
+    assert run(lambda m: m.t["a"]) == new(100, 50)

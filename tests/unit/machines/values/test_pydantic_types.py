@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import re
 from collections import OrderedDict
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, make_dataclass
 from datetime import date, datetime
 from decimal import Decimal
 from fractions import Fraction
@@ -222,3 +223,36 @@ def test_fetching_notices_fields_of_another_release() -> None:
         for kind, data in {**shapes, Team: {"lead": user}}.items():
             outer = pydantic.create_model("Outer", value=(kind, ...))
             assert fetches(kind, data) == fetches(outer, {"value": data}) == (user is known)
+
+
+@pytest.mark.parametrize("is_optional", [False, True])
+def test_a_loop_does_not_use_up_a_stored_iterable(is_optional: bool) -> None:
+    hint = Iterable[int] | None if is_optional else Iterable[int]
+    order = make_dataclass("Order", [("cm", hint)])
+    run = Bench(machine({"t": dict[str, order]}))
+    run(lambda m: m.t.update(a=order([120, 80])))
+    assert [run(lambda m: sum(m.t["a"].cm)) for _ in range(2)] == [200, 200]
+
+
+@pytest.mark.parametrize("is_migrated", [False, True])
+def test_stored_texts_are_not_parsed_without_a_converter(is_migrated: bool) -> None:
+    def shop(hint, **options):
+        return machine({"t": dict[str, make_dataclass("Link", [("to", hint)])]}, **options)
+
+    first, parser = Bench(old := shop(str)).migrate(), pydantic.HttpUrl
+    first(lambda m: m.t.update(a={"to": "https://Wool.Example:443/a//tweed sale"}))
+    options = {"version": 2, "earlier": [old]} if is_migrated else {}
+    with pytest.raises(CommandError, match=r"t\[\].to is stored as str"):
+        Bench(shop(parser, **options), before=first).migrate()
+    assert not Bench(shop(pydantic.SecretStr), before=first).migrate().lineage.conflict
+    run = Bench(shop(parser)).migrate()
+    run(lambda m: m.t.update(a={"to": parser("https://wool.example/")}))
+    for hint in str, parser:  # the way back stays open
+        run = Bench(shop(hint), before=run).migrate()
+
+
+def test_a_misspelled_field_in_a_copy_is_logged(caplog) -> None:
+    order = pydantic.create_model("Order", price=(int, 0))
+    run = Bench(machine({"t": dict[str, order]}))
+    run(lambda m: m.t.update(a=order().model_copy(update={"prize": 9})))
+    assert "Order does not declare 'prize'" in caplog.text
