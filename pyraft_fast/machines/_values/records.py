@@ -60,6 +60,7 @@ class RecordField(NamedTuple):
     own_name: str = ""  # if `Stored` has changed the name: the one that the class writes
     missing: Any = msgspec.UNSET  # from `Stored`; it takes the default's place, except in JSON
     is_compared: bool = True  # it counts for `==`
+    runs_code: bool = False  # its default comes from a function or class of the program
 
     def stored_as(self, stored: Stored | None) -> RecordField:
         """This field with what a `Stored` says."""
@@ -141,7 +142,9 @@ def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordFi
         return RecordField(name, name, True)
     make = factory or partial(copy.copy, default)
     has_default = default is not msgspec.UNSET
-    return RecordField(name, name, False, lambda _: make(), has_default, varies(factory))
+    field = RecordField(name, name, False, lambda _: make(), has_default, varies(factory))
+    is_built_in = (get_origin(factory) or factory) in (None, *CONSTANT_FACTORIES)
+    return field._replace(runs_code=not is_built_in)
 
 
 def varies(factory: Any) -> bool:

@@ -24,15 +24,16 @@ from pyraft_fast.machines._versions.schema import places_in
 def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:
     for path, record, is_outermost in places_in(form.codec):
         for field, codec in record.fields if isinstance(record, RecordCodec) else ():
-            if is_outermost and field.has_default and not field.is_generated:
+            is_plain = field.missing is not UNSET or not field.runs_code  # nothing guards it here
+            if is_outermost and field.has_default and is_plain:
                 yield f"{path}.{field.stored_name}", record, field, codec
 
 
 def constant_defaults(form: ValueType) -> dict[str, bytes]:
-    """The stored form of the defaults of a type's records by path, unless they are generated."""
+    """The stored form of the defaults of a type's records by path, except those of factories."""
     found = {}
     for path, _, field, codec in _fields(form):
-        with suppress(Exception):  # as in `phone: str = None`, or from the program's factory
+        with suppress(ValidationError, TypeError, ValueError, OverflowError):  # as in `n: int = ""`
             value = field.default({}) if field.default and field.missing is UNSET else field.missing
             found[path] = encode(codec.lower(value, STORE))
     return found

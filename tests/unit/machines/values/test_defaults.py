@@ -24,6 +24,7 @@ from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, release
 
 GENERATED = ("id", UUID, field(default_factory=uuid4))
+MADE: list[int] = []
 EUROS = ("currency", str, "EUR")
 
 
@@ -57,6 +58,18 @@ def test_a_first_default_is_kept_although_the_catalog_was_read_during_a_load() -
     run.store.agree(first.store.agreement)
     run.versions.examine()
     assert run.directly(lambda m: m.rate) == 19
+
+
+def test_recording_a_class_runs_none_of_its_factories() -> None:
+    """Only the filling is guarded, so one that never ends would hang each leader."""
+
+    def factory():
+        return 0
+
+    kind = account(("lot", int, field(default_factory=factory)))
+    run = Bench(machine({"t": dict[str, kind]}))
+    factory.__code__ = (lambda: MADE.append(1) or 0).__code__
+    assert run.migrate().lineage.entry.schema and not MADE
 
 
 def half_filled(fields) -> Bench:
