@@ -7,6 +7,7 @@ import json
 import socket
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from ssl import SSLError
 from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.admin.info import DOWN_MS
@@ -16,7 +17,7 @@ from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
-from pyraft_fast.errors import RaftException, printable
+from pyraft_fast.errors import NoAuth, RaftException, WrongPass, printable
 
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\
@@ -40,6 +41,12 @@ UNSAVED: Final = (
 ASKED_AT_ONCE: Final = 32
 CONNECT_SECONDS: Final = 0.5
 Info = dict[str, str]
+
+
+class Refusal(Info):
+    """The empty answer of a member that is running, but does not let us in."""
+
+    why = ""
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
@@ -125,6 +132,9 @@ def _correct(
     if own:
         fails_probe = own.get("raft_ready") == "0" or own.get("raft_machines_refused")
         member["state"] = "not ready" if fails_probe else member["state"]
+    elif isinstance(own, Refusal):
+        status["problems"].append(f"{address} is running, but cannot be asked: {own.why}")
+        status["health"] = status["health"].replace("healthy", "degraded")
     elif member["state"] != "down" and is_stale and is_given and not _is_in_reach(address):
         member["state"] = "down"
     elif member["state"] == "not ready":
@@ -152,9 +162,15 @@ def _raft_infos(named: ParsedAddresses, addresses: list[str]) -> dict[str, Info]
     """Ask some members at once. The answer of one that is out of our reach is empty."""
 
     def ask_one(address: str) -> Info:
-        with contextlib.suppress(RaftException):
+        try:
             return _parse(ask(named, parse_address(address), "INFO", "raft"))
-        return {}
+        except RaftException as error:
+            is_tls = isinstance(error.__context__, SSLError)
+            if not (is_tls or isinstance(error, NoAuth | WrongPass)):
+                return {}
+            refusal = Refusal()
+            refusal.why = str(error.__context__ if is_tls else error)
+            return refusal
 
     with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
         return dict(zip(addresses, pool.map(ask_one, addresses), strict=True))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import ssl
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -14,7 +15,7 @@ from pyraft_fast import cli, raft
 from pyraft_fast._config.address import parse_address, read_address
 from pyraft_fast._tools.console import status
 from pyraft_fast._tools.data import query
-from pyraft_fast.errors import NoAnswer, RaftException, StartError
+from pyraft_fast.errors import NoAnswer, RaftException, StartError, WrongPass
 from pyraft_fast.node import RaftNode
 from tests.unit.server.fake import eventually, running
 
@@ -210,6 +211,25 @@ def test_status_prefers_a_member_to_an_empty_node(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(status, "ask", ask)
     monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
     assert status.fetch(named)["term"] == 7
+
+
+@pytest.mark.parametrize("cause", [WrongPass("rejected the password"), ssl.SSLError(1, "expired")])
+def test_status_says_why_a_running_node_cannot_be_asked(monkeypatch: Any, cause) -> None:
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        if member.port != 1:
+            (silence := NoAnswer()).__context__ = cause
+            raise silence if isinstance(cause, OSError) else cause
+        return (
+            "raft_node_id:1\nraft_ready:1\nraft_term:2\nraft_cluster_id:7\nraft_role:leader\n"
+            "raft_voters:1,2\nraft_leader_id:1\nraft_leader_addr:\n"
+            "raft_peer0:nid=2,addr=127.0.0.1:2,role=voter,up=True,ready=True"
+        )
+
+    named = SimpleNamespace(members=[parse_address("127.0.0.1:1")])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    [problem] = status.fetch(named)["problems"]
+    assert problem == f"127.0.0.1:2 is running, but cannot be asked: {cause}"
 
 
 @pytest.mark.parametrize("is_listed", [False, True])
