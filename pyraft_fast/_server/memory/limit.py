@@ -148,7 +148,7 @@ class Memory:
         else:
             more = (
                 "writes of its own clients are refused, but it still has to apply those of other "
-                "nodes. Give it more memory, or lower the leader's maxmemory"
+                "nodes. Raise its maxmemory to that of the others, or delete data"
             )
         now = self._loop.time()
         if now - self._warned_at.get(more, -WARN_AGAIN_SECONDS) >= WARN_AGAIN_SECONDS:

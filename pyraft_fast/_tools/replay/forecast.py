@@ -70,7 +70,11 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
         f"removes {name}.{path}; its data stay" for path in removed if path not in release.dropped
     ]
     idle = release.dropped.keys() - {*entry.removed, *removed}
-    notes = [f"drops names {path}, but no removed field is stored there" for path in sorted(idle)]
+    notes = [
+        f"drops names {path}, but no removed field is known there; check the spelling, unless it "
+        "comes from a release that was rolled back before all nodes had it"
+        for path in sorted(idle)
+    ]
     removals += [
         f"renames {renaming} in {name}.{field}"
         for field, old in entry.labels.items()
