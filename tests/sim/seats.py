@@ -11,6 +11,7 @@ from uuid import uuid4
 
 from pyraft_fast import converts
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
+from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._versions import driver, migration
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_doubtful
@@ -45,6 +46,12 @@ def small_steps() -> Iterator[tuple[object, str, Any]]:
     def rehearse_here(self: Any, function: Any) -> Any:
         return SimpleNamespace(is_running=False, results=function, close=list)
 
+    def submit_late(self: Any, name: str, step: str, *arguments: Any) -> Iterator[float]:
+        yield from [0.1] * (step == "move")  # so that writes meet items that are not moved yet
+        yield from submit(self, name, step, *arguments)
+
+    submit = driver.MigrationDriver._submit
+    yield driver.MigrationDriver, "_submit", submit_late
     yield migration, "SMALL_BYTES_MAX", 0
     yield driver, "STEP_SECONDS", 0
     yield driver, "SWITCH_ITEMS", 5
@@ -74,6 +81,18 @@ class Buyers(Kind):
             answer = await client.ask(f"seats.add@{version}", seat, EURO[version])
             self.added[seat] += answer is None
             self.unknown[seat] += is_doubtful(answer)
+            for machine in self.simulation.operator.machines():
+                self._check_indexes(machine)
+
+    def _check_indexes(self, machine: Machine) -> None:
+        if not machine.is_up or machine.service is None or machine.service.shard.state.is_loading:
+            return
+        lineage = machine.host.machines.versions.lineages["seats"]
+        for table in (it for one in lineage.releases.values() for it in one.tables.values()):
+            for view in table.views:
+                if isinstance(view, Indexer) and view._is_started and view._steps is None:
+                    items = {name: view.table.raw(name) for name in dict.keys(table.data)}
+                    self.require(view._indexed == items, "an index follows its dict", machine.nid)
 
     async def _deploy_all(self) -> None:
         """The rollout ends with the faults, and its last release then reaches every node."""

@@ -32,6 +32,7 @@ from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, mak
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
+from pyraft_fast.machines._state.views import SPARE
 from pyraft_fast.protocol.replies import Boolean, as_data
 
 ANSWER, SAME, ERROR, WAIT = range(4)  # kinds of results; SAME answers without a change
@@ -207,6 +208,7 @@ class MachineExecutor(Executor):
         databases = self._transaction.databases
         for title, items, deadlines, removed in deltas:
             view = self.sole_parts[title] if title in self.sole_parts else self._find_part(title)
+            is_spare = view is None and title.endswith(SPARE)
             if view is None:
                 view = StoreView(title, self._transaction)
             try:
@@ -230,6 +232,9 @@ class MachineExecutor(Executor):
                     view.take(view.store)
             finally:
                 view.forget()
+            if is_spare:  # until now, the converted values have hidden those that the call wrote
+                for derived in self._transaction.views.get(title.removesuffix(SPARE), ()):
+                    derived.update(items)
 
     def _unpack_wait(self, packed: bytes, words: list[Any]) -> Wait:
         keys, seconds, otherwise, line = _unpack_answer(packed)

@@ -17,6 +17,7 @@ from pyraft_fast.errors import NeedsServingThread, TryAgain
 logger = get_logger(__name__)
 
 END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
+SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 READ_NAMES: Final = 1 << 14  # hashed at a time
 STEP_ITEMS: Final = 4096  # a few milliseconds
 READ_ITEMS_MAX: Final = 10_000  # in a table whose views a read builds rather than give up

@@ -12,20 +12,19 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
 from functools import wraps
 from itertools import product
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import FieldMigration
 from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.views import SPARE
 from pyraft_fast.machines._values.codecs import ENCODE
 from pyraft_fast.machines._values.leaves import members_of
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.value_type import ValueType, noting
-
-SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 
 
 def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, name: str) -> Any:

@@ -16,9 +16,8 @@ from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._state.views import END
+from pyraft_fast.machines._state.views import END, SPARE
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
-from pyraft_fast.machines._versions.conversion import SPARE
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, swap
 
