@@ -40,7 +40,9 @@ cdef class GrowingDict(dict):
         dict_growth_end(&self.growth)
 
     cdef inline int put(self, object key, object value) except -1:
-        """Set a key."""
+        """Set a key. A subclass of str becomes plain, as it does in a snapshot."""
+        if type(key) is not str and isinstance(key, str):
+            key = str.__str__(key)
         PyDict_SetItem(self, key, value)
         if self.growth.table is not NULL and self.growth.from_table != dict_table_id(self):
             dict_growth_end(&self.growth)  # Python was quicker

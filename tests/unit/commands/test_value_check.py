@@ -143,6 +143,12 @@ def test_other_keys_stay_what_they_were(key: Any) -> None:
     assert node.data == {key: 1}
 
 
+def test_a_member_of_a_string_enum_becomes_the_plain_key_that_a_snapshot_would_have() -> None:
+    node = Node()
+    run(node, put, enum.Enum("Key", {"BANNER": "banner"}, type=str).BANNER, 1)
+    assert [(type(key), key) for key in node.data] == [(str, "banner")]
+
+
 def test_a_deadline_that_is_no_time_is_refused() -> None:
     node = Node()
     for deadline in (1e300, float("inf"), float("nan"), "soon"):
