@@ -97,6 +97,8 @@ cpdef comparable(value):
         return bytes(value)
     if isinstance(value, tuple):  # a key of the table
         return tuple([comparable(part) for part in value])
+    if isinstance(value, Decimal):  # comparing a signaling NaN raises
+        return None if value.is_nan() else value
     return value if value == value else None
 
 

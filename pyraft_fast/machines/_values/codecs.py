@@ -40,6 +40,7 @@ from pyraft_fast.machines._values.plain import (
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
 GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
+DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"
 MERGED: Final = "differ only in a field that this release lacks or does not compare"
 UTC: Final = timezone.utc
 SEQUENCES: Final = (list, tuple, set, frozenset)
@@ -224,7 +225,7 @@ class Scalar(Codec):
                 data = value.isoformat(leaves.FOLDED)
         elif isinstance(value, Decimal):
             if value.is_nan() and not purpose.is_answer:
-                raise TypeError("Decimal('NaN') is refused, because comparing it raises an error")
+                raise TypeError(DECIMAL_NAN)
             data = leaves.without_zeros(value) if purpose.is_key else value
         elif kind is str or kind is int:
             is_own = is_own or value in self._members
@@ -239,8 +240,10 @@ class Scalar(Codec):
         ):
             data = leaves.own_member(value, self._classes)
         if purpose.is_strict and not is_own:
-            is_text = type(self.lift(decode(encode(data)), purpose)) is str
-            if is_text and not isinstance(value, str):
+            back = self.lift(decode(encode(data)), purpose)
+            if type(back) is Decimal and back.is_nan():  # from a float or a text
+                raise TypeError(DECIMAL_NAN)
+            if type(back) is str and not isinstance(value, str):
                 records.warn_as_text(kind.__name__)
         return plain(data) if purpose.is_local else data
 
@@ -563,6 +566,9 @@ class RecordCodec(Codec):
         if not purpose.is_answer and self.cls in type(value).__mro__:
             name, base = type(value).__name__, self.cls.__name__
             raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
+        if self.is_array and purpose.is_strict and isinstance(value, (tuple, list)):
+            extra = range(len(self.tag) + len(self._slots), len(value))
+            records.warn_undeclared(self.cls, {f"[{at}]" for at in extra})
         is_named = isinstance(value, dict) or models.is_record(type(value))
         if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
             value = self._lower_by_name(value, purpose)

@@ -13,9 +13,10 @@ import pytest
 from msgspec import Struct, ValidationError
 from pydantic import BaseModel, ConfigDict, create_model
 
-from pyraft_fast import Machine, Timers, write
+from pyraft_fast import Index, Machine, Timers, write
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
@@ -350,3 +351,28 @@ def test_an_attribute_that_is_added_to_an_earlier_record_fills_the_declared_fiel
     run = Bench(machine({"t": dict[str, new]}))
     run(lambda m: m.t.update(a=old))
     assert run(lambda m: m.t["a"]) == new(100, 50)
+
+
+@pytest.mark.parametrize("nan", [float("nan"), "NaN", "sNaN"])
+def test_nan_does_not_get_into_a_decimal_as_another_type(nan) -> None:
+    book = account(("price", Decimal))
+    run = Bench(machine({"t": dict[str, book]}))
+    with pytest.raises(CommandError, match="NaN"):
+        run(lambda m: m.t.update(a=book(1, nan)))
+
+
+def test_a_stored_signaling_nan_does_not_stop_an_index() -> None:
+    book = account(("price", Decimal))
+    run = Bench(machine({"t": dict[str, book]}, {"by": Index("t", "price")})).migrate()
+    run(lambda m: m.t.update(sound=book(1, Decimal(2))))
+    run.versions.executor.store([["m.t", {"odd": encode({"cents": 1, "price": "sNaN"})}, {}, []]])
+    assert run(lambda m: m.by.keys(0, 5)) == ["sound"]
+
+
+@pytest.mark.parametrize("kind", [tuple, list])
+def test_the_extra_items_for_a_named_tuple_are_logged(caplog, kind) -> None:
+    run = Bench(machine({"t": dict[str, NamedTuple("Place", [("room", int), ("shelf", int)])]}))
+    run(lambda m: m.t.update(a=kind((1, 2))))
+    assert not caplog.text
+    run(lambda m: m.t.update(a=kind((1, 2, 3))))
+    assert "Place does not declare '[2]'" in caplog.text
