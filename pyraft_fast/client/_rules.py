@@ -475,6 +475,7 @@ class Operation:
         """The error for a command that is given up. Its class says whether it may have happened."""
         what, last = str(self._words[0])[:100], "" if self._last is None else f" ({self._last})"
         if (self._has_doubts or is_in_flight) and not self.kind.is_read:
+            last = last.replace("(", "(the last try: ", 1)
             return Uncertain(f"{what} {why}: it may have happened{last}")
         return self._refusal(f"{what} {why}: it did not happen{last}")
 

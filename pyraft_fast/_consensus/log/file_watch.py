@@ -165,9 +165,10 @@ class FileWatch:
             driver.want_snapshot()
             await asyncio.sleep(CHECK_SECONDS)
         return (
-            f"{error}; {saved}. If other nodes have the data, empty the folder and start the node "
-            "with -e. Otherwise compare the snapshots of all nodes, and `pyraft-fast restore` the "
-            f"one whose name ends in the highest index into an empty folder. {ADVICE}"
+            f"{error}; {saved}. If all other nodes are ready and form a majority, rename the "
+            "folder and start the node with -e. Otherwise compare the snapshots of all nodes, and "
+            "`pyraft-fast restore` the one whose name ends in the highest index into an empty "
+            f"folder. {ADVICE}"
         )
 
 

@@ -15,6 +15,7 @@ from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.registry import Registry
+from pyraft_fast.machines._versions.release import is_timers
 from pyraft_fast.machines._versions.schema import record_fields, renamings
 
 
@@ -74,6 +75,12 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
         f"drops names {path}, but no removed field is known there; check the spelling, unless it "
         "comes from a release that was rolled back before all nodes had it"
         for path in sorted(idle)
+    ]
+    notes += [
+        f"{name}.{field} must stay empty during the rollout: if the running release sets a timer, "
+        "upgraded nodes refuse the machine until it has run. Stop setting them a release earlier"
+        for field in fields
+        if field not in release.schema and is_timers(entry.schema[field])
     ]
     removals += [
         f"renames {renaming} in {name}.{field}"

@@ -6,7 +6,7 @@ from uuid import UUID, uuid4
 
 import pytest
 
-from pyraft_fast import converts
+from pyraft_fast import Timers, converts
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import TryAgain
 from tests.unit.machines.bench import Bench, machine
@@ -92,3 +92,10 @@ def test_a_new_default_that_does_not_fit_its_type_is_reported(default, count) ->
     bench = Bench(kind, before=holding(account(), account()(1)))
     warnings = forecast(bench.store, bench.versions, {})["warnings"]
     assert ["$.note" in warning for warning in warnings] == [True] * count
+
+
+def test_the_removal_of_an_empty_field_of_timers_is_warned_about() -> None:
+    first = Bench(machine({"t": dict[str, int], "later": Timers})).migrate()
+    bench = Bench(machine({"t": dict[str, int]}), before=first)
+    [warning] = forecast(bench.store, bench.versions, {})["warnings"]
+    assert "m.later must stay empty during the rollout" in warning
