@@ -16,7 +16,7 @@ cdef class GapScreen:
 cdef class CommandRun:
     cdef public MachineTransaction transaction
     cdef public object machine
-    cdef list bindings
+    cdef list bindings, fields
     cdef public str name
     cdef public object function
     cdef public list kinds
@@ -41,7 +41,7 @@ cdef class CommandRun:
     @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
     cpdef _call(self, words)
     cpdef write(self, node, words)
-    cdef _check_bindings(self)
+    cdef _check_bindings(self, list bindings)
     cpdef dry_run(self, words)
     cpdef read(self, words)
     cdef _hand_over(self, ValueType form, list holder)

@@ -8,19 +8,21 @@ exception at any earlier point leaves the state untouched.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from contextvars import Context
 from decimal import setcontext
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES
 from pyraft_fast._commands.state.copies import Unshared, copied
 from pyraft_fast._commands.state.rules import TRUE_IN_UNIONS
 from pyraft_fast._commands.words import arity_error
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_rebound
+from pyraft_fast.machines._state.tables import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -73,6 +75,7 @@ class CommandRun:
         self.transaction = transaction
         self.machine = machine
         self.bindings = bindings_of(machine)
+        self.fields = [one for one in self.bindings if type(one[3]) is Field]  # a read checks these
         self.name = name
         self.function = function
         self.kinds = list(kinds)
@@ -121,7 +124,15 @@ class CommandRun:
         """Call the method, in a context that is the same in every thread."""
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words)
-        value = Context().run(self._call, words)
+        try:
+            value = Context().run(self._call, words)
+        except BaseException:
+            if self.transaction.level >= LEVEL_MIN:
+                with suppress(CommandError):
+                    self._check_bindings(self.bindings)
+            raise
+        if not self.transaction.is_write:
+            self._check_bindings(self.fields)
         waited = self.transaction.waited  # an `except` must not store half a write
         if waited is not None and (
             self.transaction.captured is not None or type(waited) is TryAgain
@@ -154,7 +165,7 @@ class CommandRun:
                 value = self.answer(value)
             has_changes = transaction.settle()
             if transaction.captured is not None:
-                self._check_bindings()
+                self._check_bindings(self.bindings)
             if has_changes:
                 transaction.commit()
             return value
@@ -164,9 +175,9 @@ class CommandRun:
             transaction.is_open = False  # even if `end` cannot be called, the next command runs
             transaction.end()
 
-    def _check_bindings(self) -> None:
+    def _check_bindings(self, bindings: list[Any]) -> None:
         """Raise CommandError after `cls.orders = []` or `vars(self).update(saved)`."""
-        for _, space, name, value in self.bindings:
+        for _, space, name, value in bindings:
             if (space[name] if name in space else MISSING) is not value:  # noqa: SIM401  # faster
                 refuse_rebound(self.bindings, self.name)
                 break
@@ -186,7 +197,7 @@ class CommandRun:
             finally:
                 transaction.notes.unseal()
             has_changes = transaction.settle()
-            self._check_bindings()
+            self._check_bindings(self.bindings)
             return NotImplemented if has_changes else value
         except NothingYet as nothing:
             return self.wait(words, nothing)

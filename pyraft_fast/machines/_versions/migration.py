@@ -17,6 +17,7 @@ from pyraft_fast.errors import CommandError, TryAgain, text_of
 from pyraft_fast.machines._classes.machine import NothingYet, unclaimed_fields
 from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
 from pyraft_fast.machines._classes.timers import Timer, TimerTable, check_finished, commands_in
+from pyraft_fast.machines._state.attributes import bindings_of, refuse_rebound
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted, keeping_names
@@ -343,7 +344,11 @@ class Migration:
             if self.release.runs_migrate(self.source):
                 is_replayed = self._transaction.store.level < LEVEL_MIN
                 decimals = getcontext() if is_replayed else self._transaction.decimals
-                result = _within(decimals, machine.migrate)(self.source)
+                bindings = [] if is_replayed else bindings_of(machine)
+                try:
+                    result = _within(decimals, machine.migrate)(self.source)
+                finally:
+                    refuse_rebound(bindings, "it")
                 check_finished(None if is_replayed else result)
             if isinstance(self._transaction.waited, TryAgain):  # `migrate` has caught it
                 raise self._transaction.waited

@@ -244,3 +244,36 @@ def test_a_counter_that_is_set_through_the_class_is_logged(caplog) -> None:
     with Cluster(Ferry, nodes=1) as cluster:
         assert [cluster[Ferry].book() for _ in range(2)] == [1, 2]
     assert caplog.text.count("sets issued through the class") == 1
+
+
+@pytest.mark.parametrize("mistake", ["peek", "fail"])
+def test_a_field_that_is_set_through_the_class_outlasts_no_command(mistake: str) -> None:
+    class Shop(Machine):
+        price: int = 100
+
+        @read
+        def peek(self) -> None:
+            Shop.price = 7
+
+        @write
+        def fail(self) -> None:
+            Shop.price = 7
+            raise CommandError("through the class")
+
+        @write
+        def rise(self) -> int:
+            self.price += 1
+            return self.price
+
+    with Cluster(Shop, nodes=1) as cluster:
+        with pytest.raises(CommandError, match="through the class"):
+            getattr(cluster[Shop], mistake)()
+        assert cluster[Shop].rise() == 101
+
+
+def test_a_migration_that_sets_a_field_through_the_class_is_refused() -> None:
+    first = Bench(machine({"price": int})).migrate()
+    first(lambda m: setattr(m, "price", 12))
+    body = {"migrate": classmethod(lambda cls, version: setattr(cls, "price", 1200))}
+    with pytest.raises(CommandError, match="through the class"):
+        Bench(machine({"price": int}, body, version=2), before=first).migrate()
