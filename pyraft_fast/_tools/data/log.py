@@ -79,6 +79,9 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
         head = entry.head
         if entry.gap:
             past.warnings.append(entry.gap)
+            again = min((at for at in past.metas if at >= head.index - 1), default=0)
+            if again > head.index:  # a restore needs a snapshot after the gap
+                past.warnings.append(f"nor can entries {head.index} to {again - 1} be restored")
             is_known = False
         if (meta := past.metas.get(head.index - 1)) is not None:
             sessions.replace(meta.sessions)

@@ -94,6 +94,17 @@ def test_a_restore_begins_with_the_newest_snapshot_before_its_moment(tmp_path: P
         moment(tmp_path, 32)
 
 
+@pytest.mark.parametrize("snapshot", [20, 26])
+def test_log_names_the_entries_between_a_gap_and_the_next_snapshot(tmp_path, snapshot) -> None:
+    add_backup(tmp_path, 10)
+    add_entries(tmp_path, 11, 15)
+    add_entries(tmp_path, 21, 30)
+    add_backup(tmp_path, snapshot)
+    status, said = command("log", tmp_path)
+    assert status == 1 and "entries 16 to 20 are missing" in said
+    assert ("nor can entries 21 to 25 be restored" in said) == (snapshot == 26)
+
+
 def test_a_time_that_the_clocks_showed_twice_is_not_guessed(tmp_path: Path) -> None:
     """Entry 20 sets the clocks back by 100 s, so entry 115 is in second 15 again."""
     slow = Agreement(5, {}, -100_000, 20).encode()
