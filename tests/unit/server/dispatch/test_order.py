@@ -214,9 +214,9 @@ def test_a_handler_that_exits_fails_like_any_other(tmp_path: Path, flags: str) -
 def test_keys_that_cannot_be_compared_fail_in_the_handlers_that_meet_them(tmp_path: Path) -> None:
     """Keys are looked up before the handlers run, but the handlers report any errors."""
 
-    class Key(str):
-        __slots__ = ()
-        __hash__ = str.__hash__
+    class Key:
+        def __hash__(self) -> int:
+            return hash("odd")
 
         def __eq__(self, other: object) -> bool:
             if self is other:
@@ -224,7 +224,7 @@ def test_keys_that_cannot_be_compared_fail_in_the_handlers_that_meet_them(tmp_pa
             raise ValueError("no key like this")
 
     with running(tmp_path) as node, node.client() as client:
-        node.in_loop(lambda: node.data.update({Key("odd"): "1"}))
+        node.in_loop(lambda: node.data.update({Key(): "1"}))
         writes = client.ask("SET a 1", "SET odd 2", "SET b 3", "SET odd 4", "SET c 5", "SET d 6")
         failed = "-ERR handler 'set' failed: ValueError: no key like this"
         assert writes == ["OK", failed, "OK", failed, "OK", "OK"]
