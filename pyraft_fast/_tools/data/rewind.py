@@ -81,17 +81,19 @@ def later_correction_ms(past: History, shift_ms: int, now_ms: int) -> int:
 
     It is 0 if that has put the log's end into the future, since they were right before, then.
     """
-    ends = [(wall_ms_of(meta), meta.time_ms) for _, meta in sorted(past.metas.items())[-1:]]
-    for entry in walk(past, max(past.metas, default=0)):
-        ends = [(entry.wall_ms, entry.head.time_ms)]
-    for wall_ms, time_ms in ends:
-        if (step_ms := wall_ms - time_ms - shift_ms) > DRIFT_MS and wall_ms <= now_ms + DRIFT_MS:
-            past.warnings.append(
-                f"the clocks were set forward by {step_ms / 1000:,.0f} s after that moment. Keys "
-                "and timers that were set with a duration keep it, as they did in the old cluster"
-            )
-            return step_ms
-    return 0
+    newest = max(past.metas, default=0)
+    meta = past.metas.get(newest)
+    wall_ms, time_ms = (shift_ms, 0) if meta is None else (wall_ms_of(meta), meta.time_ms)
+    for entry in walk(past, newest):
+        wall_ms, time_ms = entry.wall_ms, entry.head.time_ms
+    step_ms = wall_ms - time_ms - shift_ms
+    if step_ms <= DRIFT_MS or wall_ms > now_ms + DRIFT_MS:
+        return 0
+    past.warnings.append(
+        f"the clocks were set forward by {step_ms / 1000:,.0f} s after that moment. Keys and "
+        "timers that were set with a duration keep it, as they did in the old cluster"
+    )
+    return step_ms
 
 
 def _first_at(past: History, before_index: int, until_ms: int) -> int:
