@@ -16,7 +16,7 @@ from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.registry import Registry
 from pyraft_fast.machines._versions.release import is_timers
-from pyraft_fast.machines._versions.schema import record_fields, renamings
+from pyraft_fast.machines._versions.schema import OPTIONAL, record_fields, renamings
 
 
 def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list[str]]:
@@ -32,7 +32,7 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         if not lineage.entry.version and not lineage.version:
             changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
         removals, notes = _evolution(lineage)
-        notes += lineage.misread_calls()
+        notes += [*lineage.misread_calls(), *_unfilled(lineage)]
         generated = (
             f"{lineage.name} has a new field with a generated default, so reads of old items get "
             "TRYAGAIN until all have it. If they may share one value, use `Stored(missing=...)`"
@@ -94,6 +94,16 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
         for one in found
         for note in one.notes
     ]
+
+
+def _unfilled(lineage: Lineage) -> Iterator[str]:
+    entry = lineage.entry
+    for name in sorted(entry.schema.keys() & {*lineage.newest.with_defaults} - {*entry.complete}):
+        if f"{OPTIONAL}':" in repr(entry.schema[name]) and lineage.holds(name, entry.schema):
+            yield (
+                f"{lineage.name}.{name} is still being filled with the running release's defaults. "
+                "If this one changes a default, wait for that to end, or old items may get it"
+            )
 
 
 def _unreadable(lineage: Lineage) -> Iterator[str]:

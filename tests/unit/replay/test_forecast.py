@@ -48,6 +48,21 @@ def test_an_argument_that_would_become_another_member_is_reported(since, count) 
         assert "".join(warnings).count("has CELLO sent as 2, but declared as 3") == count
 
 
+def test_a_filling_that_has_not_ended_is_announced() -> None:
+    def warnings(before):
+        bench = Bench(machine({"t": dict[str, account(("vat", int, 7))]}), before=before)
+        return " ".join(forecast(bench.store, bench.versions, {})["warnings"])
+
+    def second():
+        kind = machine({"t": dict[str, account(("vat", int, 19))]})
+        return Bench(kind, before=holding(account(), account()(1)))
+
+    unfilled = second()
+    unfilled.versions.apply(None, next(unfilled.versions.entries_at_once(unfilled.lineage)))
+    assert "still being filled" in warnings(unfilled)
+    assert "still being filled" not in warnings(second().migrate())
+
+
 def test_the_new_class_does_not_read_what_an_earlier_one_fills() -> None:
     token = "token", UUID, field(default_factory=uuid4)
     first, new = account(("price", float)), account(("price", int), token)
