@@ -65,6 +65,8 @@ def no_room_to_grow(scene: Scene) -> None:
     scene.progress()
     assert node.info()["raft_last_snapshot_failed"] == "1"
     shim.heal()
+    assert node.process is not None
+    assert node.process.poll() is None, node.text()
     node.client().execute_command("BGSAVE")  # it would not retry for a minute
     eventually(lambda: node.info()["raft_last_snapshot_failed"] == "0", 30)
     assert node.stop() == 0, node.text()
