@@ -83,7 +83,7 @@ RELEASED: Final[list[Bug]] = [
             "self._host.engine._service.shard.proposer.write_ahead([REPAIR, *declaration], "
             "__import__('pyraft_fast')._commands.state.agreement.SYSTEM_OFFSET)",
         ),
-        seeds=27,
+        seeds=17,
     ),
     bug(
         "preferred-leader-hangs",

@@ -30,7 +30,8 @@ STUCK_SECONDS: Final = 4.0  # longer than a takeover, and than a report of readi
 HEALTHY_PROBES_MAX: Final = 5  # in a row, while writes are stuck
 TROUBLE_SECONDS: Final = 5.0
 BUSY_SECONDS: Final = 1.0  # in which each node always has slow writes under way
-NEW_CALLERS: Final = 6  # per node
+NEW_CALLERS: Final = 6  # per node, in a burst and again after it
+BURST_SECONDS: Final = 0.03
 HOP_SECONDS: Final = 0.005
 # Two polls to announce a call, and a time slice in which the next leader reads no notes.
 UNANNOUNCED_SECONDS: Final = 2 * POLL_SECONDS + BATCH_SLICE_SECONDS
@@ -192,10 +193,10 @@ class Progress:
     def _differ(self, leader: Machine, follower: Machine) -> None:
         self.simulation.diverging.strike(self.choice(([follower], self._machines())))
         self.world.harness.after(2.5, self.simulation.diverging.strike, [follower])
-        # The busy callers now wait for answers that are held, but new ones keep coming.
+        # Some writes queue at the leader before the answers are held, and new ones keep coming.
         for machine in self._machines() if Office in self.simulation.classes else ():
-            for _ in range(NEW_CALLERS):
-                seconds = self.random.uniform(0, BUSY_SECONDS / 2)
+            for seconds_max in (BURST_SECONDS, BUSY_SECONDS / 2) * NEW_CALLERS:
+                seconds = self.random.uniform(0, seconds_max)
                 self.world.harness.after(seconds, self.send, machine, "office.beat", "0.02")
 
 
