@@ -574,7 +574,24 @@ class RecordCodec(Codec):
             value = self._lower_by_name(value, purpose)
         elif self.is_array and isinstance(value, tuple) and type(value) is not self.cls:
             value = self._lower_by_position(value, purpose)
+        elif is_named and self.takes_stored_names(purpose):
+            value = self._lower_to_stored_names(value, purpose)
         return Codec.lower_other(self, value, purpose)
+
+    def takes_stored_names(self, purpose: Purpose) -> bool:
+        """Whether data for another Python process may have other names than the classes."""
+        if self.is_array or purpose.is_shown or not (purpose.is_call or purpose.is_answer):
+            return False
+        return any(getattr(codec, "stored_names", None) for codec in self.walk(set()))
+
+    def _lower_to_stored_names(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
+        """Only the sender can rename them. To the receiver, `fee` may be a removed field."""
+        given = records.fields_in(value)
+        given = self._with_stored_names(given if isinstance(value, dict) else self.tag | given)
+        for slot in self._slots:
+            if slot.stored_name in given:
+                given[slot.stored_name] = slot.codec.lower(given[slot.stored_name], purpose)
+        return given
 
     def _lower_by_position(self, value: Any, purpose: Purpose) -> tuple[Any, ...]:
         """The items of a tuple, or of another NamedTuple unless its fields are in another order."""
@@ -723,8 +740,8 @@ class RecordCodec(Codec):
         given = data if type(data) is dict and not self.is_array else self.by_name(data)
         # Stored data were decoded for this pass alone, so a dict with the right keys is reused.
         may_keep = purpose.is_stored and not self._is_renamed
-        if self.stored_names and (purpose.is_strict or not purpose.is_stored):
-            given = self._with_stored_names(given, purpose)
+        if self.stored_names and (purpose.is_strict or purpose.is_text):
+            given = self._with_stored_names(given, purpose.is_text)
         fields, items = given, values_in_order(given, self._names) if may_keep else None
         if items is None:
             fields = self._blank.copy()
@@ -745,10 +762,10 @@ class RecordCodec(Codec):
             purpose.has_unknown = True
         return fields
 
-    def _with_stored_names(self, given: dict[str, Any], purpose: Purpose) -> dict[str, Any]:
+    def _with_stored_names(self, given: dict[str, Any], is_text: bool = False) -> dict[str, Any]:
         """JSON, and a dict in place of an instance, may have the class's own names."""
         taken = {slot.stored_name for slot in self._slots}
-        if not (purpose.is_text or given.keys() & (self.stored_names.keys() - taken)):
+        if not (is_text or given.keys() & (self.stored_names.keys() - taken)):
             return given
         return {self.stored_names.get(name, name): item for name, item in given.items()}
 

@@ -188,7 +188,8 @@ class PydanticCodec(RecordCodec):
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
         names = {one.stored_name for one, _ in self.fields if one.missing is msgspec.UNSET}
-        if purpose.is_text or not names <= self.by_name(data).keys():
+        is_instance = names <= self.by_name(data).keys() or self.takes_stored_names(purpose)
+        if purpose.is_text or not is_instance:
             return self._validated(data)
         fields = self.lift_fields(data, INNER_ARGUMENT)
         made = self.make(fields)
@@ -210,6 +211,10 @@ def _is_needed(cls: Any, name: str) -> bool:
 
 class Model(PydanticCodec):
     """A pydantic model. It is stored and answered by the names of its fields, not their aliases."""
+
+    def takes_stored_names(self, purpose: Purpose) -> bool:
+        """pydantic reads a dict that a caller has sent in place of a model."""
+        return not purpose.is_call and super().takes_stored_names(purpose)
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
         if value.model_extra:

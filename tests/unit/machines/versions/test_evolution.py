@@ -18,6 +18,7 @@ from pydantic import BaseModel
 from pyraft_fast import Index, Machine, Stored, Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.arguments import ArgumentIntake
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.schema import describe
@@ -282,6 +283,52 @@ class Office(Machine):
     def note(self, note: Note) -> Note:
         self.notes = {1: note}
         return self.notes[1]
+
+
+FEES = """
+from dataclasses import dataclass
+from typing import Annotated
+import pydantic
+from pyraft_fast import Machine, Stored, write
+
+@dataclass
+class Charge:
+    fee: int = 0
+
+@dataclass
+class Bill:
+    charge: Charge | None
+
+class Desk(Machine):
+    @write
+    def pay(self, bill: Bill) -> None: ...
+"""
+APART = 'fee: Annotated[int, Stored(name="fee2")]'
+
+
+@pytest.mark.parametrize(
+    "header",
+    ["@dataclass\nclass Charge", "@pydantic.dataclasses.dataclass\nclass Charge",
+     "class Charge(pydantic.BaseModel)"],
+)  # fmt: skip
+def test_a_field_that_is_stored_apart_takes_nothing_from_its_namesake(header: str) -> None:
+    old, new = {"__name__": __name__}, {"__name__": __name__}
+    source = FEES.replace("@dataclass\nclass Charge", header)
+    exec(compile(source, "old", "exec", dont_inherit=True), old)
+    exec(compile(source.replace("fee: int", APART), "new", "exec", dont_inherit=True), new)
+    sender, receiver = (shape_of(one["Desk"]).methods["pay"] for one in (old, new))
+    form, bill = receiver.parameters[0].form, old["Bill"](old["Charge"](fee=2500))
+
+    def fees(method: Any, given: Any) -> set[int]:
+        word = method.words((given,), {})[1]
+        taken = ArgumentIntake(form, "bill").accept(word, True), form.read(word, True)
+        answer = method.parameters[0].form.reply(given, True)
+        return {one.charge.fee for one in (*taken, form.take(answer))}
+
+    assert fees(sender, bill) == {0}
+    assert fees(receiver, new["Bill"](new["Charge"](fee=25))) == {25}
+    assert fees(receiver, {"charge": {"fee": 25}}) == {25}
+    assert form.read('{"charge":{"fee":25}}').charge.fee == 25
 
 
 def test_people_see_the_names_of_the_class() -> None:
