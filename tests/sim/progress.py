@@ -201,7 +201,7 @@ class Progress:
 
 
 def _is_wary(machine: Machine) -> bool:
-    return machine.is_up and machine.service.shard._takeover.is_wary
+    return machine.is_up and machine.service.shard.takeover.is_wary
 
 
 def _health(answers: dict[Machine, Future]) -> str:

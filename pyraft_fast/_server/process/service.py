@@ -271,7 +271,8 @@ class NodeService:
             self.readiness.status_requested()
             self.link.ask_status(self._status_received)
         self.shard.housekeeping.second_passed(self.status.get("peers", []))
-        self.timers.second_passed(self.shard.role.serving and self.availability.is_current)
+        is_serving = self.shard.role.serving and self.availability.is_current
+        self.timers.second_passed(is_serving and not self.shard.takeover.was_leader_busy)
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.startup_access.save()

@@ -141,13 +141,13 @@ class Shard:
             host, loop, self.applier, self.reader, self.rows.failures, state, self.availability,
             self.clocks, self.supervisor, self.resume_log, system,
         )  # fmt: skip
-        self._takeover = Takeover(
+        self.takeover = Takeover(
             host, self.proposer, link, self.roles, self.availability, self.events,
             self.stage.extend_pause,
         )  # fmt: skip
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
-        self.housekeeping = Housekeeping(host, loop, self, self._takeover, self._repair, arm)
+        self.housekeeping = Housekeeping(host, loop, self, self.takeover, self._repair, arm)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
 
     def _version_owner(self) -> VersionOwner:
@@ -280,7 +280,7 @@ class Shard:
         """Route a note from another node's serving process."""
         if not note.startswith(REPORT_PREFIX):
             census = self._host.store.channels.census
-            for part in (self._takeover, self.supervisor, self.versions, census):
+            for part in (self.takeover, self.supervisor, self.versions, census):
                 if part is not None and part.receive(nid, note):
                     return
         self.guard.receive(nid, note)

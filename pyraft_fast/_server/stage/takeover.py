@@ -53,6 +53,7 @@ class Takeover:
         self._resend_at = RESEND_SWEEPS
         self._patience, self._calm_seconds = 1, 0
         self._asked_term = self._wary_term = 0
+        self.was_leader_busy = self._is_leader_busy = False  # in the last second, and in this one
 
     @property
     def is_wary(self) -> bool:
@@ -61,6 +62,7 @@ class Takeover:
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         """Count the seconds in which no node was busy or silent, without this one's pauses."""
+        self.was_leader_busy, self._is_leader_busy = self._is_leader_busy, False
         self._watch_unready(peers)
         is_silent = self._proposer.oldest_staged and self._silent > PROBE_SWEEPS
         is_silent = is_silent or self._unready_seconds > 1
@@ -122,6 +124,7 @@ class Takeover:
             self._grow_wary()
         elif note == BUSY:
             self._silent = self._stuck = self._calm_seconds = self._unready_seconds = 0
+            self._is_leader_busy = True
             self._proposer.restart_timeouts()
             self._on_busy()
         elif note == ALIVE and nid == self._roles.current.leader_nid:

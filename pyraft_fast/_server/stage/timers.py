@@ -1,8 +1,9 @@
 """Calls the timers of machines when they are due; see `machines._classes.timers`.
 
 The leader does that. Another node steps in if the same timer stays overdue, as it does when the
-leader's program is too old to have it. Nothing here is needed for safety: a call for a timer that
-has run already changes nothing.
+leader's program is too old to have it. It does not while the leader is busy, since its own plain
+writes would queue behind that call. Nothing here is needed for safety: a call for a timer that has
+run already changes nothing.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class TimerDriver:
             self._leads = leads
             self._check_in(0 if leads else None)
 
-    def second_passed(self, is_serving: bool) -> None:
+    def second_passed(self, may_step_in: bool) -> None:
         """Warn about timers that cannot run, and look for those that nobody has run."""
         with self._host.data_lock:
             orphans = self._machines.orphaned_timers()
@@ -64,7 +65,7 @@ class TimerDriver:
         self._warned = {*orphans}
         if self._leads:
             self._changed()  # the data may have been replaced, or their index completed
-        elif is_serving and not self._unanswered:
+        elif may_step_in and not self._unanswered:
             due = self._look(OVERDUE_MS)[0]
             before, self._overdue = self._overdue, {tuple(timer) for timer in due}
             self._fire([timer for timer in due if tuple(timer) in before])
