@@ -99,7 +99,8 @@ def test_a_busy_node_says_so(nodes: Callable[..., Node], tmp_path: Path) -> None
         busy = eventually(lambda: (found := ask(port, "/readyz"))[0] == 503 and found)
         assert "busy" in busy[1]
         assert ask(port, "/livez")[0] == 200
-        assert ask(port, "/metrics")[0] == 200
+        status, metrics = ask(port, "/metrics")[:2]
+        assert status == 200 and "\npyraft_ready 0" in metrics
 
 
 def test_a_cut_off_node_is_not_ready(tmp_path: Path) -> None:

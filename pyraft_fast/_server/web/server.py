@@ -260,6 +260,8 @@ class Web:
 
     async def _metrics(self, request: web.Request) -> web.Response:
         info = await self._needed()
+        if info["age"] > ANSWER_SECONDS:
+            info["unready"] = BUSY
         body, content_type = expose(info, request.headers.get(hdrs.ACCEPT, ""))
         return web.Response(body=body, headers={hdrs.CONTENT_TYPE: content_type})
 
