@@ -160,7 +160,8 @@ def with_class_of_cause(error: RaftException) -> RaftException:
     cause = error.__cause__
     if type(error) is not HandlerError or not isinstance(cause, Exception):
         return own(error)
-    both = blend(HandlerError, str(error), type(cause).__mro__, cause.args, text_of(cause))
+    text = vars(error).get("_cause_text") or text_of(cause)  # a rebuilt cause may have lost it
+    both = blend(HandlerError, str(error), type(cause).__mro__, cause.args, text)
     own_fields = dict(vars(both))
     _copy_attributes(cause, both)
     vars(both).update(own_fields)  # the cause may be a blended error too

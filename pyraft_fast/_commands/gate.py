@@ -16,7 +16,15 @@ from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._native._routing import Route
-from pyraft_fast.errors import HandlerError, Loading, NoAuth, NoPerm, OutOfMemory, RaftException
+from pyraft_fast.errors import (
+    HandlerError,
+    Loading,
+    NoAuth,
+    NoPerm,
+    OutOfMemory,
+    RaftException,
+    text_of,
+)
 
 WAIT: Final = object()  # the verdict "ask again later"
 LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one, clients move on
@@ -241,8 +249,9 @@ def _prepare(command: Any, words: Any) -> RaftException | None:
         command.prepare(words)
     except RaftException as error:
         return error
-    except Exception as error:  # of the program's validator or default factory
-        failure = HandlerError(f"handler {command.name!r} failed: {type(error).__name__}: {error}")
+    except BaseException as error:  # of the program's validator or default factory; SystemExit too
+        text = f"{type(error).__name__}: {text_of(error)}"
+        failure = HandlerError(f"handler {command.name!r} failed: {text}")
         failure.__cause__ = error
         return failure
     return None

@@ -193,7 +193,7 @@ class MachineCommand:
         if preparation.has_checks or is_earlier:
             return guarded
         screen = _screen(method)
-        return None if screen is None else partial(screen.prepare, prepare)
+        return None if screen is None else partial(screen.prepare, guarded)
 
 
 def _in_between(transaction: MachineTransaction, run: CommandRun, words: Words) -> Any:

@@ -29,7 +29,10 @@ VALUE_BYTES_MAX: Final = 2048  # of one attribute, or of all `args`
 ITEMS_MAX: Final = 256  # in a list or dict
 DEPTH_MAX: Final = 4
 FRAMES_MAX: Final = 20  # the innermost
-OS_FIELDS: Final = ("errno", "strerror", "filename")  # an OSError keeps them outside `__dict__`
+BUILT_IN_FIELDS: Final = {  # these classes keep them outside `__dict__`
+    OSError: ("errno", "strerror", "filename"),
+    UnicodeError: ("encoding", "object", "start", "end", "reason"),
+}
 SCALARS: Final = {kind.__name__: kind for kind in (bytes, date, datetime, timedelta, Decimal, UUID)}
 CONTAINERS: Final[dict[str, Callable[[Any], Any]]] = {
     kind.__name__: kind for kind in (list, tuple, set, frozenset, dict)
@@ -109,8 +112,9 @@ def describe(line: str, raised: BaseException) -> Details:
     """The details of an exception, for which other clients get `line`."""
     frames = program_frames(raised.__traceback__)
     fields = dict(vars(raised))
-    if isinstance(raised, OSError):
-        fields.update((name, one) for name in OS_FIELDS if (one := getattr(raised, name)))
+    for kind, names in BUILT_IN_FIELDS.items():
+        if isinstance(raised, kind):
+            fields.update((name, one) for name in names if (one := getattr(raised, name, None)))
     attributes = {}
     for name, value in fields.items():
         if name != "_is_value" and (packed := _pack_small(value)) is not None:
@@ -119,13 +123,14 @@ def describe(line: str, raised: BaseException) -> Details:
         (frame.f_code.co_filename, number or 0, frame.f_code.co_name)
         for frame, number in traceback.walk_tb(frames)
     ]
+    text = text_of(raised).encode(errors="backslashreplace").decode()  # JSON takes no surrogates
     return Details(
         line,
         [(str(cls.__module__), cls.__qualname__) for cls in type(raised).__mro__[:-1]],
-        _pack_small(raised.args) or _pack((str(raised),), 0),
+        _pack_small(raised.args) or _pack((text,), 0),
         attributes,
         places[-FRAMES_MAX:],
-        text if len(text := text_of(raised)) <= VALUE_BYTES_MAX else None,
+        text if len(text) <= VALUE_BYTES_MAX else None,
     )
 
 

@@ -402,5 +402,5 @@ def _group_of(wait: Wait) -> tuple[Any] | None:
 def _capacity(waiter: Waiter, key: Hashable, value: object) -> int:
     try:
         return 0 if waiter.wait is None else int(waiter.wait.room(key, value))
-    except Exception:  # a program's own `room`; running the command again does no harm
+    except BaseException:  # the program's, even SystemExit; running the command again does no harm
         return 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any
 
@@ -18,6 +19,7 @@ from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._failures import (
     CODE,
     VALUE_BYTES_MAX,
+    Details,
     describe,
     details_of,
     imported_class,
@@ -74,22 +76,20 @@ def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
     )
     error: Any = TryAgain(message) if sent.is_retryable else ReplyError(line)
     with contextlib.suppress(Exception):  # a failure on one node only would make the nodes differ
-        raised = _rebuild(details, sent) if is_awaited else None
-        if raised is not None and sent.is_wrapped:
+        read = read_details(ReplyError(details))[1] if is_awaited else None
+        raised = read and _rebuild(read, sent)
+        if read and sent.is_wrapped:
             error = HandlerError(message)
-            error.__cause__ = raised
+            error.__cause__, error._cause_text = raised, read.text
         elif isinstance(raised, RaftException):
             error = raised if _reads_as(raised, line) else _with_text(raised, line, message)
     vars(error)["_details"] = details if sent.is_shown else ""
     return error  # type: ignore[no-any-return]
 
 
-def _rebuild(text: str, sent: Raised) -> BaseException | None:
-    details = read_details(ReplyError(text))[1]
-    if details is None:
-        return None
-    kind = next(filter(None, (_find_exception(*names) for names in details.classes)), Exception)
-    raised = _new(kind, details.args)
+def _rebuild(details: Details, sent: Raised) -> BaseException:
+    kinds = filter(None, (_find_exception(*names) for names in details.classes))
+    raised = _new(kinds, details.args)
     for name, (module, qualname, data) in sent.objects.items():
         with contextlib.suppress(Exception):  # this program lacks the class, or has another
             if (found := imported_class(module, qualname)) is not None:
@@ -98,15 +98,15 @@ def _rebuild(text: str, sent: Raised) -> BaseException | None:
     return raised
 
 
-def _new(kind: type[BaseException], args: Any) -> BaseException:
-    """An instance for which no `__new__` or `__init__` of the program is called."""
-    built_in: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
-    try:
-        made: BaseException = built_in.__new__(kind, *args)
-    except (TypeError, ValueError):  # it needs arguments that could not be sent
-        made = Exception()
-    BaseException.__setattr__(made, "args", args)
-    return made
+def _new(kinds: Iterable[type[BaseException]], args: Any) -> BaseException:
+    """An instance of the first class that needs no `__new__` or `__init__` of the program."""
+    for kind in kinds:
+        built_in: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
+        with contextlib.suppress(TypeError, ValueError):  # it needs what could not be sent
+            made: BaseException = built_in.__new__(kind, *args)
+            BaseException.__setattr__(made, "args", args)
+            return made
+    return Exception(*args)
 
 
 def _reads_as(error: RaftException, line: str) -> bool:
@@ -119,7 +119,7 @@ def _reads_as(error: RaftException, line: str) -> bool:
 def _with_text(error: RaftException, line: str, message: str) -> Any:
     """A copy of an error whose text came from a class or an attribute that this node lacks."""
     members = {"__str__": lambda self: message, "wire": lambda self: line, "code": line.split()[0]}
-    copy = _new(type(type(error).__name__, (type(error),), members), error.args)
+    copy = _new([type(type(error).__name__, (type(error),), members)], error.args)
     vars(copy).update(vars(error))
     BaseException.__setattr__(copy, "__cause__", error.__cause__)
     return copy

@@ -145,7 +145,7 @@ class Indexer(View):
         for read in self._readers:
             try:
                 return read(stored, notes)
-            except Exception:  # such as a default that depends on a field that was not read
+            except (Exception, SystemExit):  # such as a default that needs a field not read
                 self._has_failed = bool(self._paths)
         self._has_failed = True
         return self._read_apart(stored)
@@ -156,7 +156,7 @@ class Indexer(View):
         for name, part in self._parts.items():
             try:
                 fields |= part.lift(decode(stored), self._notes)
-            except Exception:
+            except (Exception, SystemExit):
                 fields[name] = ...
                 self._failed_fields.add(name)
         return fields or ...

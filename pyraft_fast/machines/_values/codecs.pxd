@@ -8,7 +8,7 @@ cdef object UNSET, UTC, datetime, Decimal
 @cython.final
 cdef class Purpose:
     cdef readonly bint is_stored, is_strict, has_limits, has_zones, is_key, is_call, is_argument
-    cdef readonly bint is_text, is_answer, is_shown, is_local, has_folds, is_converted
+    cdef readonly bint is_text, is_answer, is_shown, is_local, has_folds, is_converted, is_probe
     cdef public bint lacks_default, lacks_generated, has_unknown, has_fallback
 
 

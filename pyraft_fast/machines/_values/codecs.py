@@ -74,6 +74,7 @@ class Purpose:
         self.is_shown = "shown" in rules  # to a Redis client, as pydantic writes a model
         self.is_local = "local" in rules  # to a caller in this process, who can share leaves
         self.is_converted = "converted" in rules  # parts of the value may be data already
+        self.is_probe = "probe" in rules  # it ends before the first default factory would run
         self.lacks_default = self.lacks_generated = self.has_unknown = self.has_fallback = False
 
 
@@ -773,7 +774,7 @@ class RecordCodec(Codec):
 def _fill(fields: dict[str, Any], field: Any, purpose: Purpose) -> None:
     purpose.lacks_default |= field.has_default
     purpose.lacks_generated |= field.is_generated
-    if field.is_required:
+    if field.is_required or (field.is_generated and purpose.is_probe):
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
     if purpose.is_answer and field.has_default:
         records.warn_lacking(field.name)

@@ -135,7 +135,7 @@ class ValueType:
         """Whether reading a word would generate a default."""
         if not self.has_generated:
             return False
-        purpose = Purpose("call", "zones")
+        purpose = Purpose("call", "zones", "probe")
         try:
             self.parse(word, purpose)
         except (msgspec.DecodeError, ValueError, TypeError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass, field
 from typing import Annotated
 
 import pytest
@@ -11,6 +12,8 @@ from pydantic import AfterValidator
 from pyraft_fast import Leases, Machine, Timers, read, write
 from pyraft_fast._commands.state import rules
 from pyraft_fast._server.stage.suspects import SUSPECT_COMMAND_CALLS
+from pyraft_fast._server.stage.takeover import BUSY
+from pyraft_fast._server.stage.watchdog import BUSY_SECONDS
 from pyraft_fast.machines._classes.timers import TimerTable
 from tests.sim.cluster import Cluster
 from tests.support.samples import sample
@@ -22,6 +25,11 @@ def process():
 
 def hang(name: str) -> str:
     return process().machine.fail_in_call("hang") if name == "hang" else name
+
+
+@dataclass
+class Album:
+    name: str = field(default_factory=lambda: hang("hang"))
 
 
 class Photos(Machine):
@@ -61,6 +69,9 @@ class Photos(Machine):
     @write
     def rename(self, name: Annotated[str, AfterValidator(hang)]) -> str:
         return name
+
+    @write
+    def file(self, album: Album) -> None: ...
 
     @read
     def numbers(self) -> list[int]:
@@ -135,6 +146,28 @@ def test_an_endless_validator_costs_one_node_wherever_its_call_is_sent_again(clu
         assert cluster.client(node).send("photos.rename", "hang").error.startswith("TRYAGAIN")
         assert cluster.client(node).call("photos.rename", "fine") == "fine"
     assert lost(cluster) == [first]
+
+
+def test_a_default_factory_that_hangs_costs_one_node_wherever_its_call_is_sent_again(cluster):
+    for node in cluster.nodes:
+        cluster.client(node).send("photos.file", "{}")
+        cluster.run(4)
+    assert lost(cluster) == cluster.nodes[:1]
+
+
+def test_plain_writes_go_on_through_the_followers_while_a_timer_is_slow(cluster):
+    leader, clients = cluster.leader(), [*map(cluster.client, cluster.followers())]
+    clients[0].call("photos.plan", "fine", 1)
+    cluster.pause(leader, which="serving")
+    for client in clients * 12:
+        leader.service.shard.link.send_note("", BUSY)  # as its watchdog does
+        cluster.run(BUSY_SECONDS)
+        began = cluster.now
+        assert client.call("set", "key", "1") == "OK"
+        assert cluster.now - began < 0.1
+    assert leader.role == "leader"
+    cluster.resume(leader)
+    cluster.run_until(lambda: clients[0].call("photos.numbers") == [0])
 
 
 def test_a_read_that_crashes_costs_one_node_wherever_it_is_sent_again(cluster):

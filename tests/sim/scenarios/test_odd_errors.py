@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Annotated, Any
 
 import pytest
+from pydantic import AfterValidator, TypeAdapter
 
 from pyraft_fast import Machine, RaftNode, Timers, read, write
-from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.errors import CommandError, HandlerError, TryAgain, with_class_of_cause
+from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from tests.sim.cluster import Cluster
 
 
@@ -32,10 +36,36 @@ ERRORS = {
     for name, members in ODDITIES.items()
     for base in (Exception, CommandError)
 }
+ERRORS |= {kind.__name__: kind for kind in (SystemExit, KeyboardInterrupt, asyncio.CancelledError)}
+RAISED_BY_FACTORY = []
+
+
+def refuse(kind: str) -> Any:
+    raise ERRORS[kind]("no room")
+
+
+@dataclass
+class Dog:
+    name: str = field(default_factory=lambda: refuse(RAISED_BY_FACTORY.pop()))
 
 
 class Kennel(Machine):
     timers: Timers
+    is_open: bool = False
+
+    @write
+    def check(self, kind: Annotated[str, AfterValidator(refuse)]) -> None: ...
+
+    @write
+    def admit(self, dog: Dog) -> None: ...
+
+    @write
+    def open(self) -> None:
+        self.is_open = True
+
+    @read(waits=True)
+    def watch(self, kind: str) -> None:
+        refuse(kind) if self.is_open else self.wait()
 
     @write
     def book(self, kind: str) -> None:
@@ -62,11 +92,41 @@ def prepare(node: RaftNode) -> None:
 def test_an_odd_exception_is_only_an_error(kind: str) -> None:
     with Cluster(machines=[Kennel], prepare=prepare) as cluster:
         for node in (cluster.leader(), cluster.follower()):
-            for command in ("kennel.book", "kennel.look", "put", "peek"):
+            for command in ("kennel.book", "kennel.look", "kennel.check", "put", "peek"):
                 assert cluster.client(node).send(command, kind).error, command
+            RAISED_BY_FACTORY[:] = [kind]
+            assert cluster.client(node).send("kennel.admit", "{}").error
+        watching = [cluster.client(node).send("kennel.watch", kind) for node in cluster.nodes]
         cluster.client().call("kennel.plan", kind)
         cluster.run(0.2)
+        cluster.client().call("kennel.open")
+        assert all(reply.error for reply in watching)
         assert [node.starts for node in cluster.running()] == [1, 1, 1]
+
+
+MISTAKES = {
+    "final class": lambda: TypeAdapter(int).validate_python("x"),
+    "bytes": lambda: b"M\xfcller".decode(),
+    "key": lambda: {}[Dog],
+    "surrogate": lambda: fail_with(LookupError("M\udcfcller")),
+}
+
+
+def fail_with(error: Exception) -> None:
+    raise error
+
+
+@pytest.mark.parametrize("kind", MISTAKES)
+def test_the_program_of_a_follower_gets_the_class_and_the_text(kind: str) -> None:
+    with pytest.raises((ValueError, LookupError)) as raised:
+        MISTAKES[kind]()
+    failure = HandlerError("handler 'kennel.parse' failed")
+    failure.__cause__ = raised.value
+    ours = with_class_of_cause(failure)
+    theirs = with_class_of_cause(unpack_error(pack_error(failure), is_awaited=True))
+    assert type(theirs) is type(ours)
+    assert str(theirs) == str(ours).replace("\udcfc", "\\udcfc")
+    assert getattr(theirs, "reason", None) == getattr(ours, "reason", None)
 
 
 @pytest.mark.parametrize("is_raised", [True, False])
