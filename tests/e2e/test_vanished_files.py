@@ -100,7 +100,7 @@ def test_the_advice_saves_every_write_when_all_logs_are_truncated(
     eventually(lambda: behind.client().get("before"), what=behind.text)
     others = [node for node in three.running() if node is not behind]
     os.truncate(next(behind.folder.glob("*.log")), 0)
-    ends_with(behind, "the one whose name ends in the highest index")
+    ends_with(behind, "a snapshot's name ends in its own")
     eventually(lambda: others[0].client().set("after", 1), what=three.tails)
     for node in others:
         os.truncate(next(node.folder.glob("*.log")), 0)
@@ -111,6 +111,27 @@ def test_the_advice_saves_every_write_when_all_logs_are_truncated(
     tool("restore", latest, "-i", 4, "--dir", heir.folder)
     heir.start()
     eventually(lambda: heir.client().exists("before", "after") == 2, what=heir.text)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_gone", [False, True])
+def test_the_advice_saves_every_write_when_a_log_is_truncated_and_a_node_is_down(
+    three: Cluster, is_gone: bool
+) -> None:
+    behind = three.follower()
+    eventually(lambda: behind.client().set("before", 1), what=behind.text)
+    survivor, down = (node for node in three.running() if node is not behind)
+    os.truncate(next(behind.folder.glob("*.log")), 0)
+    ends_with(behind, "start those that are down")
+    eventually(lambda: survivor.client().set("after", 1), what=three.tails)
+    down.kill()
+    behind.folder.rename(behind.folder.with_name("renamed"))
+    if is_gone:
+        survivor.stop()
+        tool("recover", "--dir", survivor.folder, "--yes")
+    (survivor if is_gone else down).start()
+    behind.start()
+    eventually(lambda: behind.client().exists("before", "after") == 2, what=three.tails)
 
 
 @pytest.mark.long

@@ -165,10 +165,11 @@ class FileWatch:
             driver.want_snapshot()
             await asyncio.sleep(CHECK_SECONDS)
         return (
-            f"{error}; {saved}. If all other nodes are ready and form a majority, rename the "
-            "folder and start the node with -e. Otherwise compare the snapshots of all nodes, and "
-            "`pyraft-fast restore` the one whose name ends in the highest index into an empty "
-            f"folder. {ADVICE}"
+            f"{error}; {saved}. If the other nodes can form a majority, start those that are down, "
+            "rename this folder and start the node with -e. Only if they never can, make a new "
+            "cluster from the latest data of any node: `pyraft-fast recover` a folder, or "
+            "`pyraft-fast restore` a snapshot into an empty folder. `recover --dry-run` shows a "
+            f"folder's last index, and a snapshot's name ends in its own. {ADVICE}"
         )
 
 

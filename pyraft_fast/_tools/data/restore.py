@@ -37,7 +37,7 @@ Prepare an empty node so that its next start founds a new cluster from a backup,
 moment in a node's folder or an archive. Without --before-index or --until, that is the latest one.
 
 The files of one node may lack the last acknowledged writes. If you have those of several, take the
-folder that reaches the latest entry, or the snapshot whose name ends in the highest index.
+folder that reaches the latest entry, and a snapshot only if its name ends in a higher index.
 """
 EPILOG: Final = """\
 One node:
