@@ -37,13 +37,15 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
             f"{lineage.name} has a new field with a generated default, so reads of old items get "
             "TRYAGAIN until all have it. If they may share one value, use `Stored(missing=...)`"
         )
+        is_filling = False
         try:
             for words in machines.entries_at_once(lineage):
                 if words[3] == "switched":
                     store.agree(store.agreement._replace(level=level))
                     changes += _migration(lineage)
                     notes += (lineage.next or lineage.newest).unconverted()
-                elif words[3] == "fill" and generated not in notes and not lineage.next:
+                elif words[3] == "fill" and not (is_filling or lineage.next):
+                    is_filling = True  # ask once, since the answer may take a pass over all items
                     notes += [generated] if lineage.newest.awaits_defaults() else []
                 machines.apply(None, words)
         except CommandError as error:

@@ -9,6 +9,8 @@ import pytest
 from pyraft_fast import Timers, converts
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import TryAgain
+from pyraft_fast.machines._versions import completion
+from pyraft_fast.machines._versions import release as releases
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release, renting
 
@@ -37,6 +39,21 @@ def test_a_generated_default_that_holds_up_reads_is_announced() -> None:
 
     assert warnings(field(default_factory=uuid4)).count("TRYAGAIN") == 1
     assert "TRYAGAIN" not in warnings(None)
+
+
+def test_the_work_of_filling_grows_only_with_the_items(monkeypatch) -> None:
+    def fetches(count):
+        ids = ("id", UUID, field(default_factory=uuid4))
+        old, new = account(ids), account(ids, ("note", str, ""))
+        before = Bench(machine({"t": dict[str, old]})).migrate()
+        before(lambda m: m.t.update({str(number): old(number) for number in range(count)}))
+        bench, seen = Bench(machine({"t": dict[str, new]}), before=before), []
+        monkeypatch.setattr(releases, "get_untracked", lambda *at: seen.append(1) or dict.get(*at))
+        assert forecast(bench.store, bench.versions, {})["refused"] == []
+        return len(seen)
+
+    monkeypatch.setattr(completion, "PAGE_NAMES", 10)
+    assert 0 < fetches(400) <= 4 * fetches(100)
 
 
 @pytest.mark.parametrize(("since", "count"), [(1, 1), (None, 0)])
