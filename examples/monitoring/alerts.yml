@@ -68,6 +68,14 @@ groups:
           summary: "{{ $labels.job }} does not survive the loss of another node"
           description: Bring the missing node back, or replace it.
 
+      - alert: PyraftTwoVoters
+        expr: max by (job) (pyraft_voters) == 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has two voters, and stops if either fails"
+          description: Add a third. `pyraft-fast status` shows whether a member has lost its vote.
+
       - alert: PyraftMemberLags
         expr: pyraft_member_lag_entries > 10000
         for: 5m

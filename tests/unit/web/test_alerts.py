@@ -52,6 +52,12 @@ def test_a_node_that_has_a_leader_but_is_not_ready_raises_a_warning(tmp_path: Pa
     check(tmp_path, "warning", {"up": WELL, **series}, "PyraftNodeNotReady")
 
 
+@pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
+@pytest.mark.parametrize(("voters", "alert"), [("2x20", "PyraftTwoVoters"), ("3x20", None)])
+def test_two_voters_raise_a_warning(tmp_path: Path, voters: str, alert: str | None) -> None:
+    check(tmp_path, "warning", {"up": WELL, "pyraft_voters": voters}, alert)
+
+
 def check(
     tmp_path: Path, severity: str, series: dict[str, str], alert: str | None, job: str = "pyraft"
 ) -> None:
