@@ -272,6 +272,14 @@ def test_a_listed_node_without_a_leader_still_counts_as_another_cluster(
     assert [kept.read_bytes() for kept in tmp_path.glob("file.*")] == [before]
 
 
+def test_a_listed_node_that_is_cut_off_counts_as_the_same_cluster(
+    three: Ensemble, tmp_path: Path
+) -> None:
+    os.kill(three.follower().consensus_pid(), signal.SIGSTOP)
+    tool("backup", ",".join(node.addr for node in three.nodes), tmp_path / "file")
+    assert (tmp_path / "file").exists()
+
+
 def test_backups_are_not_taken_from_a_listed_node_of_another_cluster(
     nodes: Callable[..., Node], tmp_path: Path
 ) -> None:

@@ -109,8 +109,9 @@ class Announcer:
         self._host.log(
             logging.WARNING,
             f"the files in {self._settings.folder} belong to a cluster of {len(voters)}, so this "
-            f"node waits for {awaited}. If they are gone for good, `pyraft-fast recover` keeps the "
-            "data. To start afresh, use an empty --dir",
+            f"node waits for {awaited}. If they have moved, list their new addresses in -e. If "
+            "they are gone for good, `pyraft-fast recover` keeps the data. To start afresh, use an "
+            "empty --dir",
         )
         return True
 

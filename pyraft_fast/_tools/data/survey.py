@@ -43,8 +43,8 @@ class Survey:
         """A node that has had no leader since its start answers little else than INFO."""
         with contextlib.suppress(RaftException):
             info = ask(self._named, node, "INFO", "raft")
-            if found := re.search(r"raft_cluster_id:(0*[1-9a-f]\w*)", str(info)):
-                return found[1]
+            if found := re.search(r"raft_cluster_id:([1-9]\d*)", str(info)):
+                return f"{int(found[1]):016x}"  # as RAFT.ENTRIES writes it
         return ""
 
     def steer(self, client: Client, cluster: str = "") -> bool:
