@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, TextIO
 
-from pyraft_fast._config.address import parse_address
+from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._limits import MIB
 from pyraft_fast._progress import ProgressLine
@@ -38,7 +38,14 @@ from pyraft_fast._tools.data.outages import Outages
 from pyraft_fast._tools.data.survey import Survey
 from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._threads import Client
-from pyraft_fast.errors import ConfigError, StorageError
+from pyraft_fast.errors import (
+    CommandError,
+    ConfigError,
+    RaftException,
+    ReplyError,
+    StorageError,
+    Unavailable,
+)
 
 ROUNDS_MAX: Final = 10  # of fetching snapshots, while slots move
 PIPE: Final = "-"
@@ -93,22 +100,53 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     with explained(RULES), progress, Outages(args.address, options, progress.warn), client:
         survey = Survey(with_login(args.address, args))
         survey.steer(client)
+        save = _print if args.file == PIPE else partial(_save, args.file, progress)
         if groups := client.groups():
             beside = None if args.file == PIPE else os.path.dirname(args.file) or "."
-            pieces = fetch_groups(connect, groups, progress, beside)
+            save(fetch_groups(connect, groups, progress, beside))
         else:
             survey.check_one_cluster()
-            pieces = fetch(client, progress)
-        if args.file == PIPE:
-            for piece in pieces:
-                sys.stdout.buffer.write(piece)
-            sys.stdout.buffer.flush()
-        else:
-            with replacing(args.file, pieces) as temporary:
-                meta = verify_snapshot(temporary)
-                _keep_other_cluster(args.file, meta.cluster, progress.warn)
-            progress.print_line(f"{args.file}: {shown(args.file, meta)}")
+            _from_any_node(connect, client._cluster.current, save, progress)
     return 0
+
+
+def _from_any_node(
+    connect: Callable[[], Client], node: Address | None, save: Callable[[Iterator[bytes]], object],
+    progress: ProgressLine, title: str = "",
+) -> None:  # fmt: skip
+    """Save a backup. If a node fails, as when its disk is full, start again with the next."""
+    failed = set()
+    while True:
+        with connect() as client:
+            if node is not None:
+                client._cluster.current = client._cluster.group("", None).current = node
+            try:
+                save(fetch(client, progress, title))
+                return
+            except (CommandError, ReplyError, Unavailable) as error:
+                group = client._cluster.group("", None)
+                failed.add(last := client._only or group.current)
+                node = next((one for one in group.members if one not in failed), None)
+                # Until it stays with one node, the client itself has tried them all.
+                if node is None or (isinstance(error, Unavailable) and client._only is None):
+                    raise
+                progress.warn(f"no backup from {last}, so {node} is asked: {error}")
+
+
+def _print(pieces: Iterator[bytes]) -> None:
+    sys.stdout.buffer.write(next(pieces))
+    try:
+        sys.stdout.buffer.writelines(pieces)
+    except RaftException as error:  # a pipe cannot start again
+        raise StorageError(f"the backup is incomplete: {error}") from None
+    sys.stdout.buffer.flush()
+
+
+def _save(path: str, progress: ProgressLine, pieces: Iterator[bytes]) -> None:
+    with replacing(path, pieces) as temporary:
+        meta = verify_snapshot(temporary)
+        _keep_other_cluster(path, meta.cluster, progress.warn)
+    progress.print_line(f"{path}: {shown(path, meta)}")
 
 
 def _keep_other_cluster(path: str, cluster: int, warn: Callable[[str], None]) -> None:
@@ -190,8 +228,8 @@ def fetch_groups(
         for turn in range(ROUNDS_MAX):
             for group in groups:
                 paths.append(os.path.join(folder, f"{turn}.{group}"))
-                with connect(group=group) as client:
-                    write_file(paths[-1], fetch(client, progress, f"group {group}: "))
+                save, title = partial(write_file, paths[-1]), f"group {group}: "
+                _from_any_node(partial(connect, group=group), None, save, progress, title)
                 parts.add(paths[-1])
             groups = parts.wanted()
         progress.clear()
