@@ -711,6 +711,8 @@ class RecordCodec(Codec):
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         """The same for an argument, which the class may refuse."""
         made, given = self.make(self.lift_fields(data, purpose)), self.by_name(data)
+        if purpose.is_text:
+            records.warn_unconverted(self.cls)
         for name, tag in self.tag.items():
             if given.get(name, tag) != tag:
                 raise ValidationError(f"Invalid value {given[name]!r:.100} - at `$.{name}`")

@@ -270,6 +270,16 @@ def warn_as_text(kind: str) -> None:
 
 
 @cache
+def warn_unconverted(cls: Any) -> None:
+    """They are not run, because the clients of a released program may send converted values."""
+    if any(field.converter for field in getattr(cls, "__attrs_attrs__", ())):
+        logger.warning(
+            "a Redis client has sent a %s, for which the converters of attrs do not run: it must "
+            "send converted values", cls.__name__,
+        )  # fmt: skip
+
+
+@cache
 def warn_lacking(name: str) -> None:
     """This is not refused, because a client may be upgraded before the field is ever stored."""
     logger.warning(

@@ -290,3 +290,15 @@ def test_a_value_that_grows_deeper_is_refused_while_it_can_still_be_read() -> No
         return read_below(frames - 1) if frames else form.fetch(stored).before is not None
 
     assert read_below(40)
+
+
+def test_the_log_says_that_a_redis_clients_record_skips_the_converters_of_attrs(caplog) -> None:
+    @attrs.define
+    class Rental:
+        boat: str = attrs.field(converter=str.upper)
+
+    form = ValueType(Rental, "rental")
+    assert form.read(form.plain(Rental("k1")), True).boat == "K1"
+    assert not caplog.text
+    assert [form.read('{"boat":"k1"}').boat for _ in range(2)] == ["k1", "k1"]
+    assert caplog.text.count("it must send converted values") == 1
