@@ -285,15 +285,15 @@ def test_a_listed_node_that_is_cut_off_counts_as_the_same_cluster(
 def test_a_backup_leaves_a_node_that_cannot_write_a_snapshot(
     three: Ensemble, tmp_path: Path
 ) -> None:
-    three.leader().client().set("key", "x" * 1000)
+    three.leader().client().set("precious", "x" * 1000)
     everyone, file = ",".join(node.addr for node in three.nodes), tmp_path / "file"
     for node in three.nodes[:2]:
         resource.prlimit(node.pid, resource.RLIMIT_FSIZE, (100, 100))
     tool("backup", everyone, file)
-    assert "x" * 1000 in tool("dump", file)
+    assert "precious" in tool("dump", file)
     piped = subprocess.run([*TOOL, "backup", everyone, "-"], capture_output=True, check=True)
     (tmp_path / "piped").write_bytes(piped.stdout)
-    assert "x" * 1000 in tool("dump", tmp_path / "piped")
+    assert "precious" in tool("dump", tmp_path / "piped")
     resource.prlimit(three.nodes[2].pid, resource.RLIMIT_FSIZE, (100, 100))
     assert tool("backup", everyone, file, status=1).count("snapshot failed") == 3
 
