@@ -186,7 +186,7 @@ def test_tests_run_the_sources() -> None:
 @pytest.mark.parametrize("part", PARTS)
 def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:
     choice = [f"--deselect={path}::{name}" for path in REPLACED for name in REPLACED[path]]
-    choice += [] if IS_LONG else ["--first-cases", "--every", "10"]
+    choice += [] if IS_LONG else ["--first-cases", "--every", "20"]
     done = run("-m", "pytest", "-q", "-p", "no:cacheprovider", *PARTS[part], *choice)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-1000:]
 

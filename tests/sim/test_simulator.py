@@ -176,6 +176,7 @@ def test_a_fault_excuses_no_other_stop(monkeypatch: pytest.MonkeyPatch) -> None:
             Simulation(seed, Options(), Shape(weights={"failed sync": 1}, levels=("lease",))).run()
 
 
+@pytest.mark.long
 def test_a_seed_can_be_replayed() -> None:
     found = command("-m", "tests.sim", "--replay", "1", "--features", "timers")
     assert found.returncode == 0, found.stderr

@@ -28,6 +28,7 @@ def release(*fields):
     return [machine({"t": dict[int, row]}, {"add": write(add), "get": read(get)})]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("does_canary_lead", [False, True])
 def test_filling_goes_on_beside_a_node_of_the_next_release(monkeypatch, does_canary_lead) -> None:
     monkeypatch.setattr(completion, "PAGE_NAMES", 1)
@@ -45,6 +46,7 @@ def test_filling_goes_on_beside_a_node_of_the_next_release(monkeypatch, does_can
         assert len({cluster.client(node).call("m.get", COUNT - 1) for node in cluster.nodes}) == 1
 
 
+@pytest.mark.long
 def test_a_hotfix_of_the_default_leaves_old_items_as_they_read(monkeypatch) -> None:
     monkeypatch.setattr(completion, "PAGE_NAMES", 1)
     with Cluster(machines=release()) as cluster:

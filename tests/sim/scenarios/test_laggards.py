@@ -105,6 +105,7 @@ def test_old_entries_leave_memory_and_still_reach_a_laggard(cluster: Cluster) ->
     assert_catches_up(cluster, cluster.start(late), snapshots=0)
 
 
+@pytest.mark.long
 def test_a_snapshot_that_is_offered_needlessly_does_not_hold_up_the_next(cluster: Cluster) -> None:
     """A stalled node's request for a snapshot may cross the one that it gets anyway."""
     late = cluster.follower()

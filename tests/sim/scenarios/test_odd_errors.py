@@ -14,6 +14,7 @@ from pyraft_fast import Machine, RaftNode, Timers, read, write
 from pyraft_fast.errors import CommandError, HandlerError, TryAgain, with_class_of_cause
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from tests.sim.cluster import Cluster
+from tests.support.samples import sample
 
 
 def fail(*_: Any) -> Any:
@@ -88,7 +89,7 @@ def prepare(node: RaftNode) -> None:
     node.worker.handler.update(put=[handler, "we", 1, 1], peek=[handler, "r", 1, 1])
 
 
-@pytest.mark.parametrize("kind", ERRORS)
+@pytest.mark.parametrize("kind", sample(5, reversed(ERRORS)))
 def test_an_odd_exception_is_only_an_error(kind: str) -> None:
     with Cluster(machines=[Kennel], prepare=prepare) as cluster:
         for node in (cluster.leader(), cluster.follower()):

@@ -78,6 +78,7 @@ def test_an_ambiguous_code_is_not_guessed(client: Any) -> None:
         client.command("HALL.BOOK", "ann", 0)
 
 
+@pytest.mark.long
 def test_an_oversized_command_is_refused(node: Node, client: Any) -> None:
     large = "x" * (70 * MIB)
     with pytest.raises(CommandError, match=r"has 73,400,\d+ bytes and was not sent"):

@@ -83,6 +83,7 @@ def test_these_scripts_differ_in_a_shared_interpreter() -> None:
     assert results(4, PLAIN, 1) != results(4, PLAIN, 2)
 
 
+@pytest.mark.long
 def test_scripts_do_the_same_after_any_history_in_any_process() -> None:
     """If the digest changes, nodes of two releases would differ: that needs a new level."""
     program = f"from {__name__} import digest; print(digest(0))"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta, timezone
 
+import pytest
 from hypothesis import strategies as st
 
 from pyraft_fast.ready import Config, Limits, Locks, Queue, Schedule
@@ -24,6 +25,7 @@ VALUES = {
 }  # fmt: skip
 
 
+@pytest.mark.long
 def test_machines_do_the_same_on_all_nodes() -> None:
     fuzz(Locks, Limits, Config, values=VALUES, examples=30)
 

@@ -176,6 +176,7 @@ def contents(disk: FakeDisk) -> tuple[object, ...]:
     return log.state, log.positions.first, log.start, log.reset, records
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("close", [False, True])
 def test_every_wrong_byte_in_a_log_is_found_or_harmless(close):
     """A bit flip anywhere in acknowledged data either causes an error or loses nothing."""

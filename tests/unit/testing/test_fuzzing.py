@@ -81,6 +81,7 @@ def test_arguments_may_be_chosen() -> None:
     assert len(seen) > 2
 
 
+@pytest.mark.long
 @given(commands(Shop))
 def test_sequences_can_be_used_in_tests_of_hypothesis(steps: list[Step]) -> None:
     with Cluster(Shop) as cluster:

@@ -6,6 +6,7 @@ import pytest
 
 from pyraft_fast.testing import Cluster, fuzz
 from tests.support.manual import blocks
+from tests.support.samples import sample
 
 pytest_plugins = ["pytester"]
 assert Cluster and fuzz  # import them once, not in each nested pytest run
@@ -18,7 +19,7 @@ DIFFERS, SHORTEST, REPLAYED = blocks("testing-programs.md", "text")
 
 @pytest.mark.parametrize(
     ("text", "printed"),
-    [(FIRST, ""), (BILL, DIFFERS), (FAULTS, ""), (WEB, ""), (SEQUENCES, SHORTEST)],
+    sample(4, [(FIRST, ""), (BILL, DIFFERS), (FAULTS, ""), (WEB, ""), (SEQUENCES, SHORTEST)]),
     ids=["first", "bill", "faults", "web", "sequences"],
 )
 def test_an_example_does_what_the_page_says(

@@ -78,6 +78,7 @@ def test_the_fixture_is_there_and_costs_nothing(installed: Path, text: str) -> N
     assert "1 passed" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.long
 def test_a_test_that_fails_is_told_of_nodes_that_differ_too(installed: Path) -> None:
     done = run(installed, FAILING)
     assert "assert 4 == 'many'" in done.stdout, done.stdout + done.stderr

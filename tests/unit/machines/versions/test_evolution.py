@@ -23,6 +23,7 @@ from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.schema import describe
 from pyraft_fast.testing import Cluster
+from tests.support.samples import sample
 from tests.unit.machines.bench import Bench, machine
 
 PROGRAM = """
@@ -489,7 +490,7 @@ class EmptyFront(Front, name="front", version=2, earlier=[Front], drops=["users"
             self.other(Accounts).add(id, name)
 
 
-@pytest.mark.parametrize("count", [1, 2500])
+@pytest.mark.parametrize("count", sample(1, [1, 2500]))
 def test_a_new_machine_waits_for_the_migration_that_fills_it(count: int) -> None:
     old = Bench(Front).migrate()
     old(lambda m: m.users.update(dict.fromkeys(range(count), "ann")))
