@@ -90,10 +90,14 @@ class Record(NamedTuple):
         return f"{self.path}.{name}" in paths
 
     def is_original_of(self, other: Record) -> bool:
-        """Like `may_be_copied_to`, with a string as evidence. Python shares single characters."""
-        pairs = zip(self.texts, other.texts, strict=False)
-        shared = (ours for ours, theirs in pairs if ours is theirs)
-        return any(len(text) > 1 for text in shared) and self.may_be_copied_to(other)
+        """Like `may_be_copied_to`, with a string as evidence.
+
+        It must be one that no other fetch gives, unlike a single character or the tag in a union.
+        """
+        again = other._replace(value=other.codec.lift(decode(other.contents[1]), ENCODE))
+        texts = zip(self.texts, other.texts, again.texts, strict=False)
+        is_shared = any(ours is theirs and ours is not fresh for ours, theirs, fresh in texts)
+        return is_shared and self.may_be_copied_to(other)
 
     def may_be_copied_to(self, other: Record) -> bool:
         """A copy has the very same strings. So a new `Plan("free")` is no copy of Ann's."""

@@ -44,6 +44,13 @@ def test_unknown_fields_follow_objects_and_copies_but_not_positions(lines: list[
     play(program(value="R", classes=MEMBER), [*steps, ("release", 2)])
 
 
+def test_the_tag_in_a_union_does_not_make_a_new_record_a_copy() -> None:
+    record, made = MEMBER.replace("name: str", "due: date | datetime"), "R(date.max"
+    steps = [("release", 2), ("write", [f"m.log.append({made}, 7))"]), ("release", 1)]
+    steps += [("write", [f"m.log.append({made}))"]), ("release", 2)]
+    play(program(value="R", classes=record), steps)
+
+
 @pytest.mark.parametrize(
     "line",
     ["m.a['x'], m.a['y'] = m.a['y'], m.a['x']", "m.a['x'] = m.a['y']", "m.a['x'] = m.a.pop('y')"],
