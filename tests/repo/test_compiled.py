@@ -52,6 +52,7 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
         "test_an_entry_",
         "test_consensus_is_not_",
     ],
+    "tests/sim/scenarios/test_loading.py": ["test_a_node_says_that_it_has_no_room_"],
     "tests/sim/scenarios/test_mixed_settings.py": ["test_a_lease_rests_only_on_what_was_promised"],
     "tests/sim/scenarios/test_loans.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_removal.py": ["test_the_simulator_catches_"],
@@ -63,6 +64,9 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
     "tests/sim/scenarios/test_subscribing.py": [
         "test_a_node_without_a_leader_delivers_what_it_still_applies[True]"
     ],
+    "tests/unit/machines/indexes/test_index.py": ["test_an_index_covers_the_elements_of_a_list"],
+    "tests/unit/machines/state/test_attributes.py": ["test_a_command_whose_end_fails_"],
+    "tests/unit/machines/test_state_command.py": ["test_a_late_page_does_not_walk_"],
     "tests/unit/commands/test_commands.py": ["test_values_past_the_bulk_limit_are_refused"],
     "tests/unit/commands/test_older_levels.py": ["test_script_ends_at_the_same_step"],
     "tests/unit/commands/test_patterns.py": ["test_a_search_that_would_not_end_is_ended"],
@@ -83,7 +87,7 @@ REPEATED: Final = {  # tests that start nodes as processes already run them comp
     "storage": [f"tests/unit/storage/test_{name}.py" for name in ("wal", "wal_crash")],
     "consensus": ["tests/unit/consensus/test_ticking.py"],
     "handlers": ["tests/unit/commands"],
-    "machines": ["tests/unit/machines/test_programs.py"] * IS_LONG,
+    "machines": ["tests/unit/machines"] * IS_LONG,
     "scenarios": ["tests/sim/scenarios"],
     "serving": [
         "tests/unit/server/shard/test_turn.py",
@@ -152,6 +156,13 @@ def test_nothing_is_compiled_that_would_do_something_else() -> None:
             assigned = {name.id for name in names(node.body) if isinstance(name.ctx, ast.Store)}
             used = {name.id for name in names(node.finalbody)}
             assert not assigned & used, f"{path}:{node.lineno}: {assigned & used}"
+
+
+def test_cython_modules_have_no_chain_of_is() -> None:
+    """Cython takes `type(a) is type(b) is type(c) is dict` for true of three integers."""
+    for path, node in nodes_of([path.with_suffix(".py") for path in TYPED]):
+        if isinstance(node, ast.Compare) and node.ops[1:]:
+            assert not any(isinstance(op, ast.Is) for op in node.ops), f"{path}:{node.lineno}"
 
 
 def test_mypyc_reads_what_compiled_modules_import() -> None:

@@ -315,7 +315,7 @@ def _changes_to(old: Any, read: Any, new: Any) -> Any:
     """Apply the differences between `read` and `new` to `old`. A list counts as a whole."""
     if new == read:
         return old
-    if not (type(old) is type(read) is type(new) is dict):
+    if {type(old), type(read), type(new)} != {dict}:  # Cython miscompiles a chain of `is` here
         return new
     both = old.keys() & read.keys() & new.keys()
     return new | {key: _changes_to(old[key], read[key], new[key]) for key in both}
