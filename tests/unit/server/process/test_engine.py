@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import common
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._fork import NICENESS
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.process import engine
@@ -426,6 +427,7 @@ def test_random_numbers_depend_on_the_place_in_the_log_alone(tmp_path: Path) -> 
 
         node.worker.handler["roll"] = [roll, "we", 0, 0]
         node.engine.start()
+        eventually(lambda node=node: node.store.level >= LEVEL_MIN)  # that takes an entry too
         with node.client() as client:
             client.ask("ROLL", "ROLL", "RANDOMKEY", "SRANDMEMBER s", "ROLL")
             client.ask("ROLL")
