@@ -52,7 +52,8 @@ def unpackb(data: Buffer) -> Any:
             data, unicode_errors=_ANY_BYTES, strict_map_key=False, ext_hook=_refuse_extension
         )
         return _plain(value, 0)
-    except (ValueError, TypeError, msgpack.UnpackException) as error:
+    except (ValueError, TypeError, RecursionError, msgpack.UnpackException) as error:
+        # An older msgpack without its C extension lets a RecursionError escape from `skip`.
         raise ProtocolError(f"bad msgpack: {str(error) or type(error).__name__}") from None
 
 
