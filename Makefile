@@ -121,7 +121,11 @@ $(VENV)/.ready-run: $(SOURCES) tools/prepare.sh
 	@tools/prepare.sh run $(VENV) $(PYTHON)
 	@touch $@
 
-$(VENV)/.ready-test: $(SOURCES) tools/prepare.sh
+# The long tests need more programs, so their first run prepares an existing environment again.
+$(VENV)/.long:
+	@mkdir -p $(VENV) && touch $@
+
+$(VENV)/.ready-test: $(SOURCES) tools/prepare.sh $(if $(PYRAFT_FAST_TEST_LONG),$(VENV)/.long)
 	@tools/prepare.sh test $(VENV) $(PYTHON)
 	@touch $@ $(VENV)/.ready-run
 

@@ -17,6 +17,7 @@ import sys
 import sysconfig
 from fnmatch import fnmatch
 from itertools import chain
+from pathlib import Path
 from typing import Final
 
 import pytest
@@ -139,6 +140,21 @@ def test_make_compiles_anew_after_a_change_of_any_of_them() -> None:
     made = subprocess.run(["make", *show], cwd=ROOT, capture_output=True, text=True, check=True)
     compiled = {*SOURCES, *TYPED, *(path.with_suffix(".py") for path in TYPED)}
     assert not compiled - {ROOT / name for name in made.stdout.split()}
+
+
+def test_make_prepares_the_long_tests_in_an_environment_of_the_quick_ones(tmp_path: Path) -> None:
+    ready = tmp_path / ".ready-test"
+
+    def is_ready(long: str) -> bool:
+        words = ["make", "--question", str(ready), f"VENV={tmp_path}", f"{tests.LONG}={long}"]
+        return subprocess.run(words, cwd=ROOT, check=False).returncode == 0
+
+    ready.touch()
+    assert is_ready("")
+    assert not is_ready("1")
+    (tmp_path / ".long").touch()
+    ready.touch()
+    assert is_ready("1")
 
 
 def test_nothing_is_compiled_that_would_do_something_else() -> None:
