@@ -178,6 +178,13 @@ def text_of(error: BaseException) -> str:
         return "(no text)"
 
 
+def failure_of_handler(name: str, cause: BaseException) -> HandlerError:
+    """The error that a caller gets for an exception in the program's code."""
+    failure = HandlerError(f"handler {name!r} failed: {type(cause).__name__}: {text_of(cause)}")
+    failure.__cause__ = cause
+    return failure
+
+
 def add_origin(error: RaftException) -> None:
     """Name the command in a note, if the error reads as the program wrote it."""
     message, fields = vars(error).get("_blend_message", ""), vars(error)

@@ -17,13 +17,12 @@ from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._native._routing import Route
 from pyraft_fast.errors import (
-    HandlerError,
     Loading,
     NoAuth,
     NoPerm,
     OutOfMemory,
     RaftException,
-    text_of,
+    failure_of_handler,
 )
 
 WAIT: Final = object()  # the verdict "ask again later"
@@ -250,10 +249,7 @@ def _prepare(command: Any, words: Any) -> RaftException | None:
     except RaftException as error:
         return error
     except BaseException as error:  # of the program's validator or default factory; SystemExit too
-        text = f"{type(error).__name__}: {text_of(error)}"
-        failure = HandlerError(f"handler {command.name!r} failed: {text}")
-        failure.__cause__ = error
-        return failure
+        return failure_of_handler(command.name, error)
     return None
 
 

@@ -21,7 +21,7 @@ from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import http_error, is_http, unknown_command
 from pyraft_fast._limits import LEADERLESS_SECONDS_MAX
 from pyraft_fast._loggers import get_logger
-from pyraft_fast.errors import HandlerError, Loading, NoPerm, RaftException
+from pyraft_fast.errors import Loading, NoPerm, RaftException, failure_of_handler
 from pyraft_fast.protocol.replies import CONTROLS, Map, Status
 from pyraft_fast.protocol.resp import resp_io
 
@@ -224,4 +224,4 @@ def _answer(
         return error
     except Exception as error:
         logger.exception("handler %s failed", spec.name)
-        return HandlerError(f"handler {spec.name!r} failed: {type(error).__name__}: {error}")
+        return failure_of_handler(spec.name, error)

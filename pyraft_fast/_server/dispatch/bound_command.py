@@ -15,7 +15,7 @@ from pyraft_fast._limits import DATABASES_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._server.dispatch.command_stats import CommandStats
-from pyraft_fast.errors import HandlerError, RaftException, text_of
+from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 
 logger = get_logger(__name__)
 
@@ -109,8 +109,6 @@ class BoundCommand(Signature):
             failures[self.name] = failures.get(self.name, 0) + 1
             if failures[self.name] == 1:
                 logger.warning("handler %r failed", self.name, exc_info=error)
-        text = f"{type(error).__name__}: {text_of(error)}"
-        failure = HandlerError(f"handler {self.name!r} failed: {text}")
-        failure.__cause__ = error
+        failure = failure_of_handler(self.name, error)
         self.stats.fail(failure)
         return failure
