@@ -150,6 +150,8 @@ class TimerTable(StoredDict):
 
     def after(self, seconds: float | timedelta, *, key: Any = None) -> Any:
         """See `Timers`."""
+        if isinstance(seconds, datetime):  # type: ignore[unreachable]
+            raise TypeError(f"{self.title}.after needs seconds or a timedelta; for a time, use at")
         delay = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
         return LaterCalls(partial(self._setter, self._now + delay, self._clock, key))
 

@@ -107,10 +107,11 @@ def assign_for_command(machine: Any, name: str, value: Any, resets: dict[Any, An
 
 
 def _not_replicated(machine: Any, name: str, value: Any, joint: str) -> str:
-    return (
-        f"{machine._work.command} sets {type(machine).__name__}.{name}, which is not replicated"
-        f"{joint} annotate it in the class, as in {name}: {type(value).__name__}"
-    )
+    sets = f"{machine._work.command} sets {type(machine).__name__}.{name}"
+    if name in machine._shape.indexes:
+        return f"{sets}, which is an index and follows its table: change the table instead"
+    advice = f"annotate it in the class, as in {name}: {type(value).__name__}"
+    return f"{sets}, which is not replicated{joint} {advice}"
 
 
 def _restore(own: dict[str, Any], name: str, value: Any) -> None:

@@ -367,6 +367,7 @@ def test_a_release_without_the_command_is_told_and_keeps_the_timer(
         (lambda timers: timers.after(1).ring(5), CommandError, "name must be str"),
         (lambda timers: timers.after(1).repeat(0), CommandError, "a value > 0"),
         (lambda timers: timers.at(datetime(2027, 1, 1)), CommandError, "with a time zone"),
+        (lambda timers: timers.after(datetime(2027, 1, 1)), TypeError, "for a time, use at"),
     ],
 )
 def test_a_mistake_shows_when_the_timer_is_set(statement: Any, error: Any, message: str) -> None:

@@ -42,6 +42,16 @@ def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(views, "STEP_ITEMS", 8)
 
 
+def test_assigning_to_an_index_points_to_its_table() -> None:
+    run = Bench(machine({"t": Table[str, Offer]}, {"order": Index("t", "row")}))
+    run(lambda m: m.t.update(a=Offer(1, 1.0)))
+    with pytest.raises(CommandError, match=r"order, which is an index .* change the table"):
+        run(lambda m: setattr(m, "order", []))
+    assert run(lambda m: m.order.count()) == 1
+    run(lambda m: m.t.clear())
+    assert run(lambda m: m.order.count()) == 0
+
+
 def test_an_index_agrees_with_sorting_the_table(small_steps: None) -> None:
     kind = machine({"t": Table[str, Offer]}, {"order": Index("t", "row", "price")})
     rng, run = random.Random(2), Bench(kind)
