@@ -16,11 +16,11 @@ from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._serialization import packb, unpackb
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._tools.replay.differences import TEXT, Held, held_by, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 from pyraft_fast._tools.replay.tracer import Function
-from pyraft_fast.errors import HandlerError, RaftException
+from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 
 ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr
 EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
@@ -70,10 +70,7 @@ class History:
         """The error that a client gets for a handler's exception, which becomes its cause."""
         if not isinstance(error, (Exception, SystemExit)):
             self.ended = error  # meant for the test run, not for the handler
-        known = BoundCommand(
-            name, str, 1, UNLIMITED, {name: 1}
-        )  # counts as seen, so it is not logged
-        return known.failure(error)
+        return failure_of_handler(name, error)
 
     def wrap_read(self, function: Handler) -> Handler:
         """Make a read handler report its exceptions in the same way."""

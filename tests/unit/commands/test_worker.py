@@ -230,6 +230,15 @@ class ProposingNode(FakeNode):
         return self.worker.table.resolve(words[0]).function(self, words)
 
 
+class Mute(Exception):
+    def __str__(self) -> str:
+        raise ValueError
+
+
+def mute(node: Any, words: Any) -> Any:
+    raise Mute
+
+
 def fail(node: Any, words: Any) -> Any:
     raise (RaftException if len(words) > 1 else KeyError)("broken")
 
@@ -242,6 +251,7 @@ def listening() -> Any:
     worker.handler = {
         "one": [one, "r", 0, 1],
         "fail": [fail, "we", 0, 0],
+        "mute": [mute, "r", 0, 0],
         "raw": [lambda node, words: {"bypass": b"raw\n"}, "r", 0, 0],
         "map": [lambda node, words: {"a": 1}, "r", 0, 0],
         "quit": [lambda node, words: {"quit": True}, "r", 0, 0],
@@ -270,6 +280,13 @@ def test_client_pause_holds_the_writes_of_an_extra_worker(listening: Any) -> Non
         assert all(asked.acquire(timeout=30) for _ in range(3)) and node.calls == [2]
         gate.unpause()
         assert b"broken" in replies.readline()
+
+
+def test_an_extra_worker_reports_an_exception_whose_text_is_broken(listening: Any) -> None:
+    worker, _ = listening
+    with connect(worker) as sock, sock.makefile("rb") as replies:
+        sock.sendall(b"mute\n")
+        assert replies.readline().strip() == b"HandlerError handler 'mute' failed: Mute: (no text)"
 
 
 def test_an_extra_worker_speaks_its_own_protocol(listening: Any) -> None:
