@@ -23,6 +23,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import cache
+from operator import is_
 from typing import Any, Final, NamedTuple
 
 from msgspec import ValidationError
@@ -94,10 +95,11 @@ class Record(NamedTuple):
 
         It must be one that no other fetch gives, unlike a single character or the tag in a union.
         """
+        if not any(map(is_, self.texts, other.texts)) or not self.may_be_copied_to(other):
+            return False
         again = other._replace(value=other.codec.lift(decode(other.contents[1]), ENCODE))
         texts = zip(self.texts, other.texts, again.texts, strict=False)
-        is_shared = any(ours is theirs and ours is not fresh for ours, theirs, fresh in texts)
-        return is_shared and self.may_be_copied_to(other)
+        return any(ours is theirs and ours is not fresh for ours, theirs, fresh in texts)
 
     def may_be_copied_to(self, other: Record) -> bool:
         """A copy has the very same strings. So a new `Plan("free")` is no copy of Ann's."""
