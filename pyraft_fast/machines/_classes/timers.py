@@ -150,9 +150,11 @@ class TimerTable(StoredDict):
 
     def after(self, seconds: float | timedelta, *, key: Any = None) -> Any:
         """See `Timers`."""
-        if isinstance(seconds, datetime):  # type: ignore[unreachable]
-            raise TypeError(f"{self.title}.after needs seconds or a timedelta; for a time, use at")
-        delay = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
+        try:
+            delay = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
+        except TypeError:
+            needs = f"{self.title}.after needs seconds or a timedelta, not {type(seconds).__name__}"
+            raise TypeError(f"{needs}; for a time, use at") from None
         return LaterCalls(partial(self._setter, self._now + delay, self._clock, key))
 
     def at(self, time: datetime, *, key: Any = None) -> Any:

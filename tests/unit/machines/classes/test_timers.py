@@ -368,6 +368,7 @@ def test_a_release_without_the_command_is_told_and_keeps_the_timer(
         (lambda timers: timers.after(1).repeat(0), CommandError, "a value > 0"),
         (lambda timers: timers.at(datetime(2027, 1, 1)), CommandError, "with a time zone"),
         (lambda timers: timers.after(datetime(2027, 1, 1)), TypeError, "for a time, use at"),
+        (lambda timers: timers.after("5"), TypeError, "needs seconds or a timedelta, not str"),
     ],
 )
 def test_a_mistake_shows_when_the_timer_is_set(statement: Any, error: Any, message: str) -> None:
