@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.state.agreement import AGREE, NEEDS_RELEASE, unpinned
+from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, unpinned
 from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Handler, Words
@@ -98,7 +98,7 @@ class Recorder:
     def watch(self, row: BoundCommand) -> Function:
         """Wrap a row so that its runs are recorded; see `_tools.replay.tracer.CommandObserver`."""
         # A wrapped write is recorded by itself, and agreements are not the test's.
-        if row.name in (ONCE, AGREE, NEEDS_RELEASE):
+        if row.name in (ONCE, *AGREEMENT_ENTRIES):
             return row.perform
         if row.is_built_in and row.spec.applied is not None:  # one node has computed its result
             return row.perform

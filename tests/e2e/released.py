@@ -18,7 +18,15 @@ import pytest
 
 from tests.e2e.cluster import ROOT
 
-PREVIOUS: Final = {1: "02851c3", 2: "147e794", 3: "ea84eec", 4: "48f8801", 5: "24f33f1"}  # by level
+# By level
+PREVIOUS: Final = {
+    1: "02851c3",
+    2: "147e794",
+    3: "ea84eec",
+    4: "48f8801",
+    5: "24f33f1",
+    6: "834722e",
+}
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """
 import glob, os

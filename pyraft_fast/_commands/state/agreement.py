@@ -24,15 +24,19 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 6  # the highest level that this release supports
-LEVEL_MIN: Final = 5  # of the release before; lower levels are replayed, but take no new writes
+LEVEL: Final = 7  # the highest level that this release supports
+LEVEL_MIN: Final = 5  # lower levels are replayed, but take no new writes
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
 # reserved for traffic between nodes, so no worker has this offset.
 SYSTEM_OFFSET: Final = 1
 # The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
-# Release 0.5 would accept any level. It stops at this entry, which comes with a rise to level 6.
-NEEDS_RELEASE: Final = "this cluster needs release 0.6 or later"
+# Releases 0.5 and 0.6 would accept any level. They stop at the entry that comes with the rise.
+NEEDS_RELEASE: Final = {
+    6: "this cluster needs release 0.6 or later",
+    7: "this cluster needs release 0.7 or later",
+}
+AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
 

@@ -33,3 +33,5 @@ TRUE_IN_UNIONS: Final = 6  # a machine's answer of type `int | bool` or Any tell
 CUT_CYCLES: Final = 6  # a list that a handler has put into itself is taken out again
 HALF_DONE_WRITES: Final = 6  # a handler that has changed data cannot answer TRYAGAIN
 GROWN_CONTAINERS: Final = 6  # one that a handler has enlarged by an eighth is checked in full
+
+# Level 7, release 0.7

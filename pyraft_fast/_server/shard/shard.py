@@ -16,7 +16,7 @@ from typing import Protocol
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.agreement import AGREE, LEVEL_MIN, NEEDS_RELEASE, SYSTEM_OFFSET
+from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, LEVEL_MIN, SYSTEM_OFFSET
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
@@ -174,7 +174,7 @@ class Shard:
 
     def _write_ahead(self, words: list[object]) -> None:
         """Propose a system command. Clients' writes must not hold up the one that they wait for."""
-        is_urgent = self.guard.is_undecided and words[0] in (AGREE, NEEDS_RELEASE)
+        is_urgent = self.guard.is_undecided and words[0] in AGREEMENT_ENTRIES
         if self._host.store.level < LEVEL_MIN or is_urgent:
             self.link.propose_control(words)
         else:

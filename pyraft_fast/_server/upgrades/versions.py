@@ -417,7 +417,7 @@ class Versions:
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
         self.owner.write_ahead([AGREE, agreement.index, changed.encode()])
         if changed.level > max(agreement.level, LEVEL_MIN):
-            self.owner.write_ahead([NEEDS_RELEASE])
+            self.owner.write_ahead([NEEDS_RELEASE[changed.level]])
 
     # For migrations; see `upgrades.MigrationHost`
 
@@ -594,7 +594,7 @@ class Versions:
 
 SYSTEM: Final[dict[str, Function]] = {
     AGREE: do_agree,
-    NEEDS_RELEASE: lambda node, words: None,
+    **dict.fromkeys(NEEDS_RELEASE.values(), lambda node, words: None),
     REPAIR: do_repair,
     PART: do_part,
     EXTEND: do_extend,

@@ -11,7 +11,7 @@ from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
-from pyraft_fast._commands.state.agreement import AGREE, NEEDS_RELEASE, SYSTEM_OFFSET
+from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, SYSTEM_OFFSET
 from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._config.flags import tool_parser
@@ -142,7 +142,7 @@ def _texts(offset: int, words: list[Any], arguments: Arguments) -> list[str]:
     """A command's words as text, without passwords and their hashes."""
     if offset == SYSTEM_OFFSET:  # the further arguments are internal, and may hold users
         subject = [word for word in words[1:2] if isinstance(word, str)]
-        return ["agree"] if words[0] in (AGREE, NEEDS_RELEASE) else [*words[0].split(), *subject]
+        return ["agree"] if words[0] in AGREEMENT_ENTRIES else [*words[0].split(), *subject]
     texts = without_secrets([_decoded(word) for word in arguments.shown(words)])
     if texts[0].startswith("zookeeper.open"):
         return [*texts[:2], REDACTED]
