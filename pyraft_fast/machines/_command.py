@@ -150,19 +150,26 @@ class MachineCommand:
         )  # fmt: skip
         if method.is_write:
             mark(handler, applied=run.write, prepare=self._preparing(version), grows=method.grows)
-            # Followers call overdue timers too, and slow ones must not hold up every node.
-            if method not in release.shape.timers.values():
-                mark(handler, idle=partial(self._dry_run, method))
+            if method.waits or method.is_idle:
+                mark(handler, idle=self._dry_run)
         return handler
 
-    def _dry_run(self, method: Method, node: Any, words: Words) -> Any:
-        if not method.waits and self._name not in self._executor.idle:
-            return NotImplemented  # so that an ordinary write runs only once
+    def _dry_run(self, node: Any, words: Words) -> Any:
+        """Try a write on this node. Returns its answer, or NotImplemented if it needs the log.
+
+        Only writes that ask for it are tried. A try counts if it changes nothing and is repeated
+        otherwise, so a raffle with a chance of 1 in 50 would be won once in 2,500 calls.
+        """
+        run = self.find(words)
+        method = self._methods[self._lineage.active]
+        is_worth_trying = method.is_idle and self._name in self._executor.idle
+        if not (method.waits or is_worth_trying):
+            return NotImplemented
         try:
             logged = unpackb(packb(words))  # a tuple in an argument of type Any becomes a list
         except CommandError:
             return NotImplemented
-        answer = self._executor.dry_run(self.find(words).dry_run, logged)
+        answer = self._executor.dry_run(run.dry_run, logged)
         if answer is NotImplemented:  # or 20 queued calls would all run twice, without a break
             self._executor.idle.discard(self._name)
         return answer

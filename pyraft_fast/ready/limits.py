@@ -37,7 +37,7 @@ class Limits(Machine):
 
     used: Table[str, Used]
 
-    @write
+    @write(idle=True)
     def use(self, name: str, limit: int, seconds: float | None = None, amount: int = 1) -> Use:
         """Uses `amount` if it fits within `limit`, which resets after `seconds`."""
         before = self.amount(name)

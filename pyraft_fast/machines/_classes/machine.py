@@ -100,6 +100,7 @@ class Command(Generic[M, P, R]):
     def __init__(
         self, method: Callable[Concatenate[M, P], R], is_write: bool, waits: bool,
         grows: bool = False, since: int | None = None, is_internal: bool = False,
+        is_idle: bool = False,
     ) -> None:  # fmt: skip
         self.method = method
         self.is_write = is_write
@@ -107,6 +108,7 @@ class Command(Generic[M, P, R]):
         self.grows = grows
         self.since = since
         self.is_internal = is_internal
+        self.is_idle = is_idle
         self.__doc__ = method.__doc__
         self.__name__ = method.__name__
 
@@ -135,13 +137,14 @@ def write(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
 
 @overload
 def write(
-    *, waits: bool = False, grows: bool = True, since: int | None = None, internal: bool = False
-) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
+    *, waits: bool = False, grows: bool = True, since: int | None = None, internal: bool = False,
+    idle: bool = False,
+) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...  # fmt: skip
 
 
 def write(
     method: Any = None, /, *, waits: bool = False, grows: bool = True, since: int | None = None,
-    internal: bool = False,
+    internal: bool = False, idle: bool = False,
 ) -> Any:  # fmt: skip
     """A command that changes its machine. It takes effect once, and every node stores its changes.
 
@@ -149,14 +152,19 @@ def write(
     counts. An exception undoes its changes. With `waits`, it may call `self.wait`. Pass
     `grows=False` if it needs no more memory than it frees, so that it still runs at `maxmemory`.
 
+    Pass `idle=True` if most calls change nothing. Such a write, like one with `waits`, may be tried
+    on its caller's node first, and skips the log if it changes nothing there. Otherwise it runs
+    again on the leader, so chance must not decide whether it changes anything.
+
     `since=1` promises that its arguments and answer have meant the same since version 1. Callers of
     any of those versions are then served throughout a rollout.
 
     An `internal` command can be called only by the node's own program, and not by clients.
     """
     command = partial(
-        Command, is_write=True, waits=waits, grows=grows, since=since, is_internal=internal
-    )
+        Command, is_write=True, waits=waits, grows=grows, since=since, is_internal=internal,
+        is_idle=idle,
+    )  # fmt: skip
     return command if method is None else command(method)
 
 

@@ -79,6 +79,7 @@ class Method(NamedTuple):
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
     is_internal: bool
     skipped: tuple[range, ...]  # versions that `since` does not cover; see `_skipped`
+    is_idle: bool  # its author says that most calls change nothing
 
     def serves(self, version: int) -> bool:
         """Whether it has the same meaning in a version, which is not above that of its class."""
@@ -582,6 +583,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     method = Method(
         called, command.method, command.is_write, command.waits, command.grows, tuple(parameters),
         more, answer, signature, since, tuple(keywords), command.is_internal, _skipped(kind, name),
+        command.is_idle,
     )  # fmt: skip
     return _unless_renumbered(kind, name, method) if since < version else method
 

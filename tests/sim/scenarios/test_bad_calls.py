@@ -37,7 +37,7 @@ class Photos(Machine):
     timers: Timers
     locks: Leases[str, int]
 
-    @write
+    @write(idle=True)
     def shrink(self, how: str, number: int = 0) -> int:
         if how == "nothing":
             return 0
