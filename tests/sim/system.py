@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import copy
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from random import Random
 from typing import Any, NoReturn
@@ -284,8 +285,27 @@ class SimSnapshotWriter(SnapshotWriter):
         super().stop()
 
 
+@contextmanager
+def _on_copies(transaction: Any) -> Iterator[None]:
+    """Let a write change only copies of the stage's overlays, as it would in a fork."""
+    originals = transaction.overlays
+    if originals is None:  # a read
+        yield
+        return
+    copies = transaction.overlays = {}
+    for title, original in originals.items():
+        for name in ("items", "deadlines", "moved", "unindexed", "indexed"):
+            setattr(transaction.overlay_of(title), name, getattr(original, name).copy())
+    try:
+        yield
+    finally:
+        transaction.overlays = originals
+        for title, overlay in copies.items():  # the indexes are shared, and must be set back
+            transaction.overlay_of(title).indexed += overlay.indexed
+
+
 class SimSandbox:
-    """Runs calls in the parent, which makes the same changes again when it adopts a result."""
+    """Runs calls in the parent, and drops their changes."""
 
     def __init__(self, process: Process, function: Any, calls: Any, seconds_max: float) -> None:
         self._process, self._function, self._calls = process, function, calls
@@ -296,7 +316,8 @@ class SimSandbox:
         machine.sandbox = self
         machine.simulation.count("isolated call")
         try:
-            exported = self._function(self._calls[place])
+            with _on_copies(machine.service.host.machines._transaction):
+                exported = self._function(self._calls[place])
         finally:
             machine.sandbox = None
         if isinstance(self.ending, TimeoutError) and seconds == QUICK_LIMIT_SECONDS:

@@ -118,14 +118,6 @@ class Executor:
         """Clean up after a call that did not return, and make `error` its result."""
         raise NotImplementedError
 
-    def export(self, result: Result) -> bytes:
-        """Encode the latest result in a forked child, for `adopt` in its parent."""
-        raise NotImplementedError
-
-    def adopt(self, exported: bytes) -> Result:
-        """Go on as if the call had run in this process."""
-        raise NotImplementedError
-
     def end(self) -> tuple[bool, int]:
         """Whether the calls dealt with deadlines, and when an item that they saw ends, or 0."""
         return False, 0

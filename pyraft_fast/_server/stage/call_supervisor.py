@@ -2,8 +2,9 @@
 
 Before a call runs, the *mark* names it (`_ipc.call_mark`). If it takes too long, the `watchdog`
 interrupts it. If it costs its node, the others hear of it from that node's consensus process, and
-run it in a forked child from then on (`suspects`). If that child dies or hangs too, the call fails
-with an error that no client retries.
+test it in a forked child first (`suspects`). If that child dies or hangs too, the call fails with
+an error that no client retries. Otherwise the node runs the call. A child's result never counts:
+all forks begin with the same random generators and counters, and would give out the same ids.
 
 A read is only marked. While one node is stuck in it, the others refuse that very call. If the node
 has died in it, they try that call in a child first.
@@ -206,7 +207,7 @@ class CallSupervisor:
     ) -> Result:
         """Like `Executor.run`, for one of a batch's calls."""
         words = calls[place]
-        call_id = self._id_of(words)
+        call_id, trial = self._id_of(words), None
         if self.suspects.known:
             if nid := self.suspects.node_stuck_in(call_id):  # it tries writes that seem idle
                 return self._executor.abort(_stuck(call_id[0], nid))
@@ -214,7 +215,7 @@ class CallSupervisor:
             result = trial and self._isolate(calls, place, failure, call_id, trial)
             if result:
                 return result
-        if self._sandbox is not None:
+        if trial is None:
             self._close_sandbox()
         try:
             return self._run_here(call_id, self._executor.run, words, failure)
@@ -313,17 +314,22 @@ class CallSupervisor:
         self, calls: Sequence[list[Any]], place: int, failure: Callable[[str, BaseException], Any],
         call_id: CallId, trial: Trial,
     ) -> Result | None:  # fmt: skip
-        """Run a call in a child. Returns None if it has to run in this process after all."""
+        """Test a call in a child. Returns its error, or None if this process may run it."""
         executor, seconds_max = self._executor, self._settings.write_seconds_max
+
+        def test(words: list[Any]) -> bytes:
+            _, changes, _, answer = executor.run(words, failure)
+            # A timer that is not due after all changes nothing, and has not run the program's code.
+            has_run = changes or isinstance(answer, Exception) or not executor.is_timer(words)
+            return b"run" if has_run else b""
+
         try:
-            self._sandbox = self._sandbox or self._system.start_sandbox(
-                lambda words: executor.export(executor.run(words, failure)), calls, seconds_max
-            )
+            self._sandbox = self._sandbox or self._system.start_sandbox(test, calls, seconds_max)
         except OSError as error:
             text = f"{call_id[0]} was not executed: it needs a separate process ({error.strerror})"
             return executor.abort(TryAgain(text))
         try:
-            exported = self._sandbox.run(place, trial.seconds)
+            has_run = self._sandbox.run(place, trial.seconds)
         except ChildProcessError as error:
             self._close_sandbox()
             return executor.abort(self._convict(call_id, False, f"crashed its process ({error})"))
@@ -339,11 +345,11 @@ class CallSupervisor:
                 why = "which is its limit for a while because an earlier call never ended"
                 return executor.abort(CommandError(f"{call_id[0]} {what}, {why}; nothing changed"))
             return executor.abort(self._convict(call_id, True, what))
-        result = executor.adopt(exported)
-        # A timer that is not due after all changes nothing, and has not run the program's code.
-        if result[1] or isinstance(result[3], Exception) or not executor.is_timer(calls[place]):
-            self.suspects.acquit(call_id)
-        return result
+        if not has_run:
+            return executor.abort(TryAgain(f"{call_id[0]} is not due"))
+        self.suspects.acquit(call_id)
+        self.watchdog.begin(True, goes_on=True)  # its time starts over
+        return None
 
     def _check_read(self, run: Any, words: list[Any], call_id: CallId) -> None:
         """Raise if a read that has cost a node fails in a child too. Otherwise it is innocent."""

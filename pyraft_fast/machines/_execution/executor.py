@@ -134,28 +134,6 @@ class MachineExecutor(Executor):
             self._transaction.notes.unseal()
         return _failed(error)
 
-    def export(self, result: Result) -> bytes:
-        data, changes, size, _ = result
-        overlays = self._transaction.overlays or {}
-        times = [
-            [title, overlay.until_ms] for title, overlay in overlays.items() if overlay.is_timed
-        ]
-        return _pack_any([data, [_in_full(*change) for change in changes], size, times])
-
-    def adopt(self, exported: bytes) -> Result:
-        data, changes, size, times = unpackb(exported)
-        for change in changes:
-            change[3] = set(change[3])
-        self._calls += 1
-        self._add(changes)
-        for title, until_ms in times:
-            overlay = self._transaction.overlay_of(title)
-            overlay.is_timed, overlay.until_ms = True, until_ms
-        kind, answer, _ = unpackb(data)
-        if kind == ERROR:
-            return data, changes, size, unpack_error(answer, True)
-        return data, changes, size, Wait(()) if kind == WAIT else None
-
     def _delta(self, overlay: Overlay, change: Any) -> list[Any]:
         """One store's changes as they go into the log."""
         title, items, deadlines, removed = change

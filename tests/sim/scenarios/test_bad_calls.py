@@ -43,7 +43,7 @@ class Photos(Machine):
             return 0
         if how in ("sluggish", "slow", "brisk"):
             process().take_time({"sluggish": 1, "slow": 0.4, "brisk": 0.05}[how])
-        elif how == "killed" and process().machine.sandbox is None:
+        elif how == "killed" and not process().machine.simulation.nemesis.crashed_at:
             process().machine.fail_in_call("crash")
         elif how in ("crash", "hang"):
             process().machine.fail_in_call(how)

@@ -8,6 +8,7 @@ import ctypes
 import faulthandler
 import linecache
 import os
+import random
 import re
 import resource
 import signal
@@ -26,6 +27,7 @@ from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually, service
 
 ANSWER = threading.Event()
+DICE = random.Random()
 ENGINES = []
 NODE_PID = os.getpid()
 POOL = ThreadPoolExecutor(1)
@@ -63,6 +65,8 @@ class Photos(Machine):
             os.kill(NODE_PID, 0)
         elif how == "pool":
             POOL.submit(int).result()
+        elif how == "draw":
+            return DICE.getrandbits(60)
         elif how == "raise":
             raise KeyError(name)
         elif how == "expire":
@@ -133,7 +137,7 @@ def test_python_code_is_interrupted_at_the_limit_and_undone(node):
         first, error, last = client.ask("photos.add a", "photos.add b loop", "photos.add c")
         named = re.match(rf"-ERR photos.add was interrupted after 1 s, at {__file__}:(\d+)", error)
         assert re.search(r"while|suppress|sizes\.get", linecache.getline(__file__, int(named[1])))
-        assert first == os.getpid() != last, "later calls of the command are isolated"
+        assert first == last == os.getpid()
         assert client.ask("photos.show") == [["a", 1, 0], ["c", 1, 0]]
     assert any(re.match(rf"photos.add has run for 0 s, at {__file__}", one) for one in node.lines)
 
@@ -201,10 +205,17 @@ def test_calls_in_a_child_build_on_each_other_and_survive_one_that_crashes(node)
     with node.client() as client:
         words = "a", "a expire", "b raise", "c crash", "a"
         one, two, raised, crashed, last = client.ask(*(f"photos.add {one}" for one in words))
-        assert len({os.getpid(), two, last}) == 3 and one != os.getpid()
+        assert one == two == last == os.getpid()
         assert "KeyError: 'b'" in raised
         assert crashed == "-ERR photos.add crashed its process (signal SIGSEGV); nothing changed"
         assert client.ask("photos.show") == [["a", 3, 1]]
+
+
+def test_a_suspect_command_draws_a_new_id_for_each_call(node):
+    node.settings.write_seconds_max = 30
+    suspect(node, ran_ms=900)
+    with node.client() as client:
+        assert len({client.ask("photos.add a draw") for _ in range(3)}) == 3
 
 
 def test_a_write_that_tells_its_process_to_stop_does_so_only_once(node):
