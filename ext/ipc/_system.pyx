@@ -9,10 +9,8 @@ from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.exc cimport PyErr_SetFromErrno
 from cpython.object cimport PyObject
-from cpython.pythread cimport PyThread_get_thread_ident
 from libc.errno cimport EAGAIN, errno
 from libc.stdint cimport uint64_t
-from libc.string cimport strncmp
 from posix.unistd cimport read, write
 
 cdef extern from "platform.h":
@@ -92,7 +90,6 @@ cdef extern from *:
     """
     void set_crash_flag(unsigned char* flag) noexcept
     int PyThreadState_SetAsyncExc(unsigned long thread, PyObject* kind)
-    int PySys_AddAuditHook(int (*hook)(const char*, PyObject*, void*) noexcept, void* data)
     void give_back() noexcept nogil
     int leave_with(int status) noexcept
 
@@ -178,30 +175,13 @@ def exit_with(int status):
         raise RuntimeError("Python has no room for another function at its exit")
 
 
-cdef object kill_listener = None
-cdef long listening_thread = 0
-
-
-cdef int audit(const char* event, PyObject* arguments, void* data) noexcept:
-    """Runs for every audit event of the process, so it is not a hook in Python."""
-    if strncmp(event, b"os.kill", 7) == 0 and PyThread_get_thread_ident() == listening_thread:
-        if kill_listener is not None:
-            kill_listener(*<object> arguments)
-    return 0
-
-
-def report_crashes(memory, on_kill=None):
+def report_crashes(memory):
     """Until this is called with None, a fatal signal sets the first byte of `memory`.
 
     The process then dies a quarter of a second later. Signals that the program handles are left
-    alone. The caller must keep `memory` alive. `on_kill` gets the arguments of this thread's calls
-    of `os.kill` and `os.killpg`, before they take effect.
+    alone. The caller must keep `memory` alive.
     """
-    global kill_listener, listening_thread
     cdef Py_buffer view
-    if not listening_thread:
-        PySys_AddAuditHook(audit, NULL)
-    kill_listener, listening_thread = on_kill, PyThread_get_thread_ident()
     if memory is None:
         set_crash_flag(NULL)
     else:

@@ -14,10 +14,9 @@ anything else that this misses, a different value shows in the command's outcome
 from __future__ import annotations
 
 import ast
-import signal
 import sys
 import zlib
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from copy import deepcopy
 from functools import lru_cache
 from importlib.util import resolve_name
@@ -66,17 +65,6 @@ def reach_of(function: Callable[..., object], machine: type | None = None) -> in
     return reach.finish() % (2**32 - 1) + 1
 
 
-def sets_alarm(functions: Iterable[Callable[..., object]], machine: type) -> bool:
-    """Whether any of a machine's commands reaches `signal.alarm` or `signal.setitimer`."""
-    reach = Reach(package(machine.__module__), machine)
-    for function in functions:
-        for wrapped in unwrapped(function):
-            reach.add_definition(wrapped)
-    reach.add_value(machine)
-    reach.finish()
-    return reach.sets_alarm
-
-
 class Reach:
     """The definitions that one command of the program in package `home` reaches."""
 
@@ -88,7 +76,6 @@ class Reach:
         self._waiting: list[tuple[str, ast.AST, Scope]] = []
         self._attributes: set[tuple[str, bool]] = set()  # (name, whether of a record)
         self._members: list[tuple[str, ast.AST, Scope]] = []  # they count once they are named
-        self.sets_alarm = False
 
     def finish(self) -> int:
         """Follow all names, and return the sum of the checksums of what they lead to."""
@@ -133,7 +120,6 @@ class Reach:
 
     def add_value(self, value: Any, name: str = "") -> None:
         """Reached code uses an object, which counts if it is a function or class of the program."""
-        self.sets_alarm |= value is signal.alarm or value is signal.setitimer
         if type(value).__name__ == "_lru_cache_wrapper":
             value = value.__wrapped__
         found = unwrapped(value) if type(value) is FunctionType else []
@@ -198,12 +184,10 @@ class Resolver(ast.NodeTransformer):
 
     def _module_of(self, node: ast.AST) -> str:
         """The program's module that an expression such as `shop.models` stands for, or ""."""
-        name = self._module_name(node)
-        return name if name and self._reach.is_own(name) else ""
-
-    def _module_name(self, node: ast.AST) -> str:
-        found = self._value_of(node)
-        return found.__name__ if isinstance(found, ModuleType) else ""
+        value = self._value_of(node)
+        if isinstance(value, ModuleType) and self._reach.is_own(value.__name__):
+            return value.__name__
+        return ""
 
     def _value_of(self, node: ast.AST) -> object:
         if isinstance(node, ast.Attribute):
@@ -226,8 +210,6 @@ class Resolver(ast.NodeTransformer):
             self._reach.add_name(module, node.attr)
             return ast.Name(node.attr, node.ctx)
         holder = node.value
-        if isinstance(holder, ast.Name) and "signal" in (holder.id, self._module_name(holder)):
-            self._reach.sets_alarm |= node.attr in ("alarm", "setitimer")
         may_be_machine = _gives_machine(holder) or (
             isinstance(holder, ast.Name)
             and (holder.id in self._machines or holder.id not in self._locals)

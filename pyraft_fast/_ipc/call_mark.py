@@ -42,6 +42,11 @@ class RunningCall(NamedTuple):
     has_crashed: bool = False  # its process is gone
     term: int = 0  # in which it began
 
+    @property
+    def is_read(self) -> bool:
+        """Whether it is a read, or the validation of a write's arguments."""
+        return bool(self.command) and not self.limit_ms
+
     def encode(self) -> bytes:
         """Return the note."""
         return packb([KIND, 0, [*self]])
@@ -70,3 +75,11 @@ def read_mark(mark: Memory) -> tuple[int, RunningCall]:
     has_crashed, ran_ms, limit_ms, checksum, command, serial = LAYOUT.unpack_from(mark)
     name = command.decode(errors="replace")
     return serial, RunningCall(name, checksum, ran_ms, limit_ms, bool(has_crashed))
+
+
+def write_mark(
+    mark: Memory, serial: int, command: str, checksum: int, limit_ms: int, ran_ms: int = 0,
+    has_crashed: bool = False,
+) -> None:  # fmt: skip
+    """Name a call in the mark; see `RunningCall`."""
+    LAYOUT.pack_into(mark, 0, has_crashed, ran_ms, limit_ms, checksum, command.encode(), serial)

@@ -13,6 +13,7 @@ from typing import Final, NoReturn
 
 from pyraft_fast._fork import fork
 from pyraft_fast._ipc.spawn import describe_exit
+from pyraft_fast._platform import IS_LINUX, signal_when_orphaned
 
 ORPHAN_SECONDS: Final = 1.0  # beyond its limit, after which a call ends its child
 
@@ -31,21 +32,32 @@ class Sandbox:
         with theirs:
             for end in (ours, theirs):
                 os.set_blocking(end.fileno(), True)  # whatever the program's default timeout is
+            end_with_parent = signal_when_orphaned(signal.SIGKILL) if IS_LINUX else None
             self._pid = fork()
             if not self._pid:
+                if end_with_parent is not None:
+                    end_with_parent()
                 ours.close()
                 _serve(theirs, lambda place: function(calls[place]), seconds_max)
         self._connection = ours
 
-    def run(self, place: int, seconds: float) -> bytes:
-        """The result for `calls[place]`. Raises TimeoutError, or ChildProcessError if it dies."""
-        try:
+    def start(self, place: int) -> None:
+        """Have the child run `calls[place]`."""
+        with contextlib.suppress(OSError):  # `poll` reports that it has died
             self._connection.send_bytes(b"%d" % place)
-            if self._connection.poll(seconds):
-                return self._connection.recv_bytes()
+
+    def poll(self, seconds: float) -> bytes | None:
+        """The result of that call, or None if it takes more than `seconds` longer.
+
+        Raises TimeoutError if it has exceeded `seconds_max`, and ChildProcessError if it has died.
+        """
+        try:
+            return self._connection.recv_bytes() if self._connection.poll(seconds) else None
         except (EOFError, OSError):
-            raise ChildProcessError(self.close()) from None
-        raise TimeoutError
+            ending = self.close()
+        if ending == describe_exit(-signal.SIGALRM):
+            raise TimeoutError
+        raise ChildProcessError(ending)
 
     def close(self) -> str:
         """End the child, and say how it has ended."""

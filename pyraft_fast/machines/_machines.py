@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator
-from functools import cache, partial
+from functools import partial
 from typing import Any, Protocol, TypeVar, cast
 
-from pyraft_fast._commands.reach import sets_alarm
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._legacy.machines.levels import EarlierLevels
@@ -69,7 +68,6 @@ class Machines:
         node.store.changes.on_replaced = self.feed.replaced
         self._executor = MachineExecutor(self._transaction, self._find_part)
         self.versions = self._executor.steps = Registry(self._transaction, self._executor)
-        self._executor.sets_alarm = cache(self._sets_alarm)
         self._parts: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by title and version
         self._others: dict[int, Any] = {}  # by the id of each machine
         self._known: dict[type[Machine], Machine] = {}
@@ -96,15 +94,6 @@ class Machines:
                         f"{kind.__name__}(Machine, name='other')"
                     )
             self._add(kind)
-
-    def _sets_alarm(self) -> bool:
-        shapes = [shape_of(cls) for kind in self._known for cls in classes_of(kind).values()]
-        for shape in shapes:
-            functions = [one.function for one in shape.methods.values() if one.is_write]
-            functions += [shape.kind.migrate, *(step.function for step in shape.steps.values())]
-            if sets_alarm(functions, shape.kind):
-                return True
-        return False
 
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]

@@ -131,7 +131,7 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "read-crash-travels",
         "a read that has crashed its node runs unguarded on the next",
-        (f"{SUPERVISOR}._report", "is_read and call.has_crashed", "False"),
+        ("_server.stage.read_suspects:ReadSuspects.report", "call.has_crashed", "False"),
         seeds=45,
     ),
     bug(

@@ -10,12 +10,10 @@ from functools import partial
 from random import Random
 from typing import Any, NoReturn
 
-from pyraft_fast._consensus.call_watch import POLL_SECONDS
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
-from pyraft_fast._server.stage.suspects import QUICK_LIMIT_SECONDS
 from pyraft_fast._storage.disk import write_all
 from pyraft_fast._storage.snapshot import snapshot_path, write_snapshot
 from pyraft_fast.errors import RaftException
@@ -310,26 +308,24 @@ class SimSandbox:
     def __init__(self, process: Process, function: Any, calls: Any, seconds_max: float) -> None:
         self._process, self._function, self._calls = process, function, calls
         self.ending: Exception | None = None  # set by a call that crashes or hangs
+        self._report = b""
 
-    def run(self, place: int, seconds: float) -> bytes:
+    def start(self, place: int) -> None:
         machine = self._process.machine
         machine.sandbox = self
         machine.simulation.count("isolated call")
         try:
             with _on_copies(machine.service.host.machines._transaction):
-                exported = self._function(self._calls[place])
+                self._report = self._function(self._calls[place])
         finally:
             machine.sandbox = None
-        if isinstance(self.ending, TimeoutError) and seconds == QUICK_LIMIT_SECONDS:
-            self._process.world.harness.after(0, self._take_time)
+
+    def poll(self, seconds: float) -> bytes | None:
+        if isinstance(self.ending, TimeoutError):
+            return None
         if self.ending is not None:
             raise self.ending
-        return exported
-
-    def _take_time(self) -> None:
-        """News of the call arrives while it hangs."""
-        for process in () if self._process.is_dead else self._process.machine.pause("serving"):
-            process.world.harness.after(2 * POLL_SECONDS, process.go_on)
+        return self._report
 
     def close(self) -> str:
         return ""

@@ -97,7 +97,6 @@ class Executor:
         self.codes: dict[str, int] = {}
         self.timer_writes: set[str] = set()  # the hidden ones that run timers
         self.idle: set[str] = set()  # the writes whose last call here changed nothing
-        self.sets_alarm: Callable[[], bool] = bool  # whether the code of any write may do that
         # Runs a write outside the stage, to see whether it needs the log; see `CallSupervisor`.
         self.dry_run: Callable[[Callable[[Any], Any], Any], Any] = lambda run, words: run(words)
         # Runs a read that a connection has sent, which its client may take from node to node.

@@ -2,12 +2,15 @@
 
 Before a call runs, the *mark* names it (`_ipc.call_mark`). If it takes too long, the `watchdog`
 interrupts it. If it costs its node, the others hear of it from that node's consensus process, and
-test it in a forked child first (`suspects`). If that child dies or hangs too, the call fails with
-an error that no client retries. Otherwise the node runs the call. A child's result never counts:
-all forks begin with the same random generators and counters, and would give out the same ids.
+test it in a forked child first (`suspects`, `trials`). If that child dies or hangs too, the call
+fails with an error that no client retries. Otherwise the node runs it.
 
-A read is only marked. While one node is stuck in it, the others refuse that very call. If the node
-has died in it, they try that call in a child first.
+A read is only marked; see `read_suspects`.
+
+These guards are for mistakes and retries. Commands are trusted code, so one that signals its
+process, or leaves a thread behind to end it, can do so on each leader in turn. Calls that begin on
+several nodes at once can cost each of them: waiting reads that one write wakes, and writes that are
+tried on their callers' nodes. Suspicion is by command, so three that share a bad helper cost three.
 """
 
 from __future__ import annotations
@@ -16,7 +19,6 @@ import os
 import signal
 import traceback
 from collections.abc import Callable, Sequence
-from contextlib import closing, suppress
 from typing import Any, Final, TypeVar
 from zlib import crc32
 
@@ -25,27 +27,36 @@ from pyraft_fast._commands.state.computed import Executor, Interrupted, Result
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import call_mark
-from pyraft_fast._ipc.call_mark import LAYOUT, MARK_BYTES, SERIAL, SERIAL_AT, TERM, TERM_AT, Memory
-from pyraft_fast._ipc.sandbox import Sandbox
+from pyraft_fast._ipc.call_mark import (
+    MARK_BYTES,
+    SERIAL,
+    SERIAL_AT,
+    TERM,
+    TERM_AT,
+    Memory,
+    read_mark,
+    write_mark,
+)
 from pyraft_fast._ipc.system import System
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._system import report_crashes
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.stage.read_suspects import ReadSuspects
 from pyraft_fast._server.stage.suspects import (
-    ENDLESS_LIMIT_SECONDS,
     GUILTY_COMMAND_SECONDS,
     QUICK_MS_MAX,
-    REPORT_SECONDS_MAX,
     TIMER_FOR,
     CallId,
     Suspects,
-    Trial,
+    stuck_error,
 )
+from pyraft_fast._server.stage.takeover import BUSY
+from pyraft_fast._server.stage.trials import Trials
 from pyraft_fast._server.stage.watchdog import Watchdog, where
 from pyraft_fast._storage.names import NodeFile
-from pyraft_fast.errors import CommandError, ProtocolError, TryAgain
+from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 
 logger = get_logger(__name__)
 
@@ -53,16 +64,7 @@ T = TypeVar("T")
 NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
 LONG_CALL_MS: Final = 1000  # after which another node's call is logged
-STUCK_READ_MS: Final = 3000  # less than a client waits before it tries the next node
-STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGKILL)
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
-
-
-def _stuck(command: str, nid: str) -> TryAgain:
-    return TryAgain(
-        f"'{command}' was not executed: node {nid} has been running the same call for seconds. If "
-        "it never ends, restart that node with kill -9"
-    )
 
 
 class CallSupervisor:
@@ -75,16 +77,15 @@ class CallSupervisor:
         self._host, self._settings, self._executor = host, settings, executor
         self._link, self._system, self.watchdog, self._term = link, system, watchdog, term
         self.suspects = Suspects(system.monotonic, term)
+        self.trials = Trials(settings, executor, self.suspects, system, self._convict)
+        self._reads = ReadSuspects(self.suspects, system, self._announce)
         self._mark: Memory = bytearray(MARK_BYTES)
         self._serial = 0
         self._names: dict[str, str] = {}
-        self._sandbox: Sandbox | None = None  # it has seen every call so far
         self._log_at = 0.0
         self._alarm_seconds = 0.0  # left of the process' alarm when the calls began
         self._pid = os.getpid()
         self._is_forked = False  # by the write that is running
-        self._stuck_reads: dict[str, tuple[CallId, float]] = {}  # by node, with their expiry
-        self._crashed_reads: dict[str, tuple[CallId, bool]] = {}  # by node; was it stuck, too?
         executor.dry_run, executor.run_read = self._dry_run, self._run_read
 
     def open(self) -> None:
@@ -96,7 +97,7 @@ class CallSupervisor:
             self._mark = self._system.map_mark(path, True)
         except OSError as error:
             self._host.log_warn(f"cannot map {path}, so a crash would name no write: {error}")
-        serial, call = call_mark.read_mark(self._mark)
+        serial, call = read_mark(self._mark)
         SERIAL.pack_into(self._mark, SERIAL_AT, 0)
         TERM.pack_into(self._mark, TERM_AT, 0)
         if serial == VERDICT:
@@ -106,10 +107,13 @@ class CallSupervisor:
 
     def close(self) -> None:
         """Unmap the mark. It keeps the last verdict, in case all nodes are restarted."""
+        self.trials.close()
         verdict = self.suspects.last_verdict()
-        if verdict is not None and not call_mark.read_mark(self._mark)[0]:
-            (command, checksum), is_endless = verdict[0], verdict[1].is_endless
-            LAYOUT.pack_into(self._mark, 0, 1, is_endless, 1, checksum, command.encode(), VERDICT)
+        running_serial, _ = read_mark(self._mark)
+        if verdict is not None and not running_serial:
+            call_id, suspect = verdict
+            ran_ms = 1 if suspect.is_endless else 0  # an endless call has reached its limit
+            write_mark(self._mark, VERDICT, *call_id, limit_ms=1, ran_ms=ran_ms, has_crashed=True)
         self._mark = bytearray(MARK_BYTES)
 
     def forked(self) -> None:
@@ -121,13 +125,9 @@ class CallSupervisor:
         if os.getpid() != self._pid:  # in a child, whose parent is the node
             os._exit(1)
         if self.watchdog.command:
-            self.suspects.convict(call_mark.read_mark(self._mark)[1][:2], is_endless=False)
-            self.second_passed()
-
-    def _signalling(self, pid: int, number: int) -> None:
-        """So does a signal to its own process, or to its parent, such as a web server's master."""
-        if number in STOP_SIGNALS and abs(pid) in (0, os.getpid(), os.getppid(), os.getpgrp()):
-            self.shutdown_asked()
+            _, call = read_mark(self._mark)
+            self.suspects.convict(CallId.of(call), is_endless=False)
+            self._announce()
 
     # Other nodes
 
@@ -143,14 +143,7 @@ class CallSupervisor:
         return True
 
     def _report(self, nid: str, call: call_mark.RunningCall) -> None:
-        is_read = bool(call.command and not call.limit_ms)
-        if call.command:
-            self._note_silent_nodes()
-        self._stuck_reads.pop(nid, None)
-        if is_read and call.has_crashed:
-            self._crashed_reads[nid] = call[:2], call.ran_ms >= STUCK_READ_MS
-        elif is_read and call.ran_ms >= STUCK_READ_MS:
-            self._stuck_reads[nid] = call[:2], self._system.monotonic() + REPORT_SECONDS_MAX
+        self._reads.report(nid, call)
         if call.has_crashed and self._is_log_due():
             self._host.log_warn(
                 f"node {nid} ended while it ran {call.command}; that call will be tried in a "
@@ -159,17 +152,17 @@ class CallSupervisor:
         elif call.ran_ms >= LONG_CALL_MS and self._is_log_due():  # it may keep that node's GIL
             seconds = call.ran_ms // 1000
             self._host.log_warn(f"{call.command} has run for {seconds} s on node {nid}")
-        if not is_read:
+        if not call.is_read:
             self.suspects.report(nid, call)
 
-    def _note_silent_nodes(self) -> None:
-        """A node that was stuck in a read, and has not reported its end, was probably killed."""
-        now = self._system.monotonic()
-        for nid in [nid for nid, (_, expiry) in self._stuck_reads.items() if expiry <= now]:
-            self._crashed_reads[nid] = self._stuck_reads.pop(nid)[0], True
-
     def second_passed(self) -> None:
-        """Repeat the verdicts, for nodes that have restarted or missed them."""
+        """Look after the children, and repeat the verdicts for nodes that have missed them."""
+        self.trials.sweep()
+        if self.trials.running:  # the others must stay patient, since a long call may yet pass
+            self._link.send_note("", BUSY)
+        self._announce()
+
+    def _announce(self) -> None:
         if self.suspects.known and (note := self.suspects.note()):
             self._link.send_note("", note)
 
@@ -189,55 +182,63 @@ class CallSupervisor:
 
     def _watch(self) -> None:
         self._alarm_seconds = signal.getitimer(signal.ITIMER_REAL)[0]
-        report_crashes(self._mark, self._signalling)
+        report_crashes(self._mark)
 
     def end(self) -> None:
+        """Clean up after the calls."""
         report_crashes(None)
-        # An alarm that a write has left would end this node later, and then each next leader.
-        # With a handler, it may be another thread's, so then the source must show it.
-        if seconds := signal.getitimer(signal.ITIMER_REAL)[0]:
-            is_fatal = signal.getsignal(signal.SIGALRM) == signal.SIG_DFL
-            if (is_fatal and seconds > self._alarm_seconds) or self._executor.sets_alarm():
-                signal.alarm(0)
-        self._close_sandbox()
+        self._cancel_fatal_alarm()
+        self.trials.close_spare()
         self.watchdog.end()
 
+    def _cancel_fatal_alarm(self) -> None:
+        """Cancel a leftover alarm without a handler, which would end each leader in turn."""
+        seconds, _ = signal.getitimer(signal.ITIMER_REAL)
+        if seconds > self._alarm_seconds and signal.getsignal(signal.SIGALRM) == signal.SIG_DFL:
+            signal.alarm(0)
+
     def run(
-        self, calls: Sequence[list[Any]], place: int, failure: Callable[[str, BaseException], Any]
-    ) -> Result:
-        """Like `Executor.run`, for one of a batch's calls."""
+        self, calls: Sequence[list[Any]], place: int, failure: Callable[[str, BaseException], Any],
+        is_alone: Callable[[], bool],
+    ) -> Result | None:  # fmt: skip
+        """Like `Executor.run`, for one of a batch's calls. None while a child is testing it.
+
+        `is_alone` tells whether no other write is waiting.
+        """
         words = calls[place]
-        call_id, trial = self._id_of(words), None
-        if self.suspects.known:
-            if nid := self.suspects.node_stuck_in(call_id):  # it tries writes that seem idle
-                return self._executor.abort(_stuck(call_id[0], nid))
-            trial = self.suspects.trial_of(call_id, self._settings.write_seconds_max)
-            result = trial and self._isolate(calls, place, failure, call_id, trial)
-            if result:
-                return result
-        if trial is None:
-            self._close_sandbox()
+        command, checksum = self._id_of(words)
+        if self.suspects.known or self.trials.pending:
+            call_id = CallId(command, checksum)
+            if nid := self.suspects.node_stuck_in(call_id):  # it is trying an idle write
+                return self._executor.abort(stuck_error(command, nid))
+            try:
+                if not self.trials.admits(call_id, calls, place, is_alone):
+                    return None
+            except RaftException as error:
+                return self._executor.abort(error)
         try:
-            return self._run_here(call_id, self._executor.run, words, failure)
+            return self._run_here(command, checksum, self._executor.run, words, failure)
         except Interrupted as error:
-            return self._executor.abort(self._interrupted(call_id, error))
+            return self._executor.abort(self._interrupted(CallId(command, checksum), error))
         except BaseException:  # this node stops, and the next leader must not do the same
-            self.suspects.convict(call_id, is_endless=False)
-            self.second_passed()
+            self.suspects.convict(CallId(command, checksum), is_endless=False)
+            self._announce()
             raise
 
     def _dry_run(self, run: Callable[[Any], Any], words: list[Any]) -> Any:
         """Try a write on this node. Returns NotImplemented for one that is left to the stage."""
-        call_id = self._id_of(words)
+        call_id = CallId(*self._id_of(words))
         suspects, began = self.suspects, self._system.monotonic()
-        if suspects.known and (suspects.node_stuck_in(call_id) or suspects.trial_of(call_id, 0)):
+        if suspects.known and (suspects.node_stuck_in(call_id) or suspects.limit_of(call_id, 0)):
             return NotImplemented
         self.watchdog.begin(False)
         self._watch()
         try:
-            return self._run_here(call_id, run, words)
+            return self._run_here(*call_id, run, words)
         except Interrupted as error:
-            raise self._executor.abort(self._interrupted(call_id, error))[3] from None
+            failure = self._interrupted(call_id, error)
+            self._executor.abort(failure)
+            raise failure from None
         finally:
             self.end()
             if self._system.monotonic() - began > QUICK_MS_MAX / 1000:
@@ -245,27 +246,27 @@ class CallSupervisor:
                 self._link.send_note("", call_mark.RunningCall().encode())
 
     def _run_read(self, run: Any, words: list[Any]) -> Any:
-        """Run a read, or a write's validators. TryAgain if another node is stuck in the same call.
-
-        Other calls of the command go on, since that node may just have been frozen.
-        """
+        """Run a read, or a write's validators. Raises if that call has cost another node."""
         if self.watchdog.command:  # inside a write, whose mark must stay
             return run.read(words)
         try:
             checksum = crc32(packb(words[1:]))
         except CommandError:  # Python objects, which no client has sent
             return run.read(words)
-        if self._stuck_reads or self._crashed_reads or self.suspects.known:
-            self._check_read(run, words, (run.name, checksum))
+        if self._reads.stuck or self._reads.fatal or self.suspects.known:
+            self._reads.check(CallId(run.name, checksum), run.read, words)
         self._serial += 1
-        LAYOUT.pack_into(self._mark, 0, 0, 0, 0, checksum, run.name.encode(), self._serial)
+        write_mark(self._mark, self._serial, run.name, checksum, limit_ms=0)
         try:
             return run.read(words)
         finally:
             SERIAL.pack_into(self._mark, SERIAL_AT, 0)
 
-    def _id_of(self, words: list[Any]) -> CallId:
-        """A timer counts by its key and its command, since each attempt has another time."""
+    def _id_of(self, words: list[Any]) -> tuple[str, int]:
+        """The fields of a call's `CallId`. Every write comes here, and a plain tuple is cheaper.
+
+        A timer counts by its key and its command, since each attempt has another time.
+        """
         name = self._names.get(words[0])
         if name is None:
             name = unpinned(words[0].lower())
@@ -281,15 +282,15 @@ class CallSupervisor:
             return TIMER_FOR + name, checksum
         return name, crc32(packb(words[1:]))
 
-    def _run_here(self, call_id: CallId, run: Callable[..., T], *given: object) -> T:
-        """Raises Interrupted."""
-        (command, checksum), watchdog = call_id, self.watchdog
+    def _run_here(self, command: str, checksum: int, run: Callable[..., T], *args: object) -> T:
+        """Call `run` with the mark set and the watchdog armed. Raises Interrupted."""
+        watchdog = self.watchdog
         self._serial += 1
         limit_ms = self._settings.write_seconds_max * 1000
-        LAYOUT.pack_into(self._mark, 0, 0, 0, limit_ms, checksum, command.encode(), self._serial)
+        write_mark(self._mark, self._serial, command, checksum, limit_ms)
         watchdog.command = command
         try:
-            result = run(*given)
+            result = run(*args)
             if watchdog.is_interrupting:  # a bare `except:` has swallowed it, and some of the work
                 raise Interrupted
             return result
@@ -308,101 +309,16 @@ class CallSupervisor:
         seconds = self._settings.write_seconds_max
         return self._convict(call_id, True, f"was interrupted after {seconds} s{line}")
 
-    # In a child
-
-    def _isolate(
-        self, calls: Sequence[list[Any]], place: int, failure: Callable[[str, BaseException], Any],
-        call_id: CallId, trial: Trial,
-    ) -> Result | None:  # fmt: skip
-        """Test a call in a child. Returns its error, or None if this process may run it."""
-        executor, seconds_max = self._executor, self._settings.write_seconds_max
-
-        def test(words: list[Any]) -> bytes:
-            _, changes, _, answer = executor.run(words, failure)
-            # A timer that is not due after all changes nothing, and has not run the program's code.
-            has_run = changes or isinstance(answer, Exception) or not executor.is_timer(words)
-            return b"run" if has_run else b""
-
-        try:
-            self._sandbox = self._sandbox or self._system.start_sandbox(test, calls, seconds_max)
-        except OSError as error:
-            text = f"{call_id[0]} was not executed: it needs a separate process ({error.strerror})"
-            return executor.abort(TryAgain(text))
-        try:
-            has_run = self._sandbox.run(place, trial.seconds)
-        except ChildProcessError as error:
-            self._close_sandbox()
-            return executor.abort(self._convict(call_id, False, f"crashed its process ({error})"))
-        except TimeoutError:
-            self._close_sandbox()
-            if not trial.is_final:
-                if not self.suspects.acquit_command(call_id[0]):
-                    return executor.abort(TryAgain(f"{call_id[0]} may hang, and was not executed"))
-                self.watchdog.begin(True, goes_on=True)  # its time starts over
-                return None
-            what = f"did not finish within {trial.seconds:g} s"
-            if trial.seconds < seconds_max:  # this must not prolong the shorter limit
-                why = "which is its limit for a while because an earlier call never ended"
-                return executor.abort(CommandError(f"{call_id[0]} {what}, {why}; nothing changed"))
-            return executor.abort(self._convict(call_id, True, what))
-        if not has_run:
-            return executor.abort(TryAgain(f"{call_id[0]} is not due"))
-        self.suspects.acquit(call_id)
-        self.watchdog.begin(True, goes_on=True)  # its time starts over
-        return None
-
-    def _check_read(self, run: Any, words: list[Any], call_id: CallId) -> None:
-        """Raise if a read that has cost a node fails in a child too. Otherwise it is innocent."""
-
-        def read(words: list[Any]) -> bytes:
-            with suppress(Exception):
-                run.read(words)
-            return b""
-
-        self._note_silent_nodes()
-        for nid, (stuck, _) in self._stuck_reads.items():
-            if stuck == call_id:
-                raise _stuck(run.name, nid)
-        lost = {nid: one[1] for nid, one in self._crashed_reads.items() if one[0] == call_id}
-        is_guilty = self.suspects.is_endless(call_id)
-        if not (lost or is_guilty):
-            return
-        try:
-            start = self._system.start_sandbox
-            with closing(start(read, [words], ENDLESS_LIMIT_SECONDS)) as child:
-                child.run(0, ENDLESS_LIMIT_SECONDS)
-        except ChildProcessError as error:
-            raise CommandError(f"{run.name} crashed its process ({error})") from None
-        except OSError as error:  # no child proves nothing, and nor does a timeout by itself
-            if isinstance(error, TimeoutError) and any(lost.values()) and not is_guilty:
-                is_guilty = True
-                self.suspects.convict(call_id, is_endless=True)
-                self.second_passed()
-        else:
-            is_guilty = False
-        for nid in lost:
-            del self._crashed_reads[nid]
-        if is_guilty:
-            raise CommandError(
-                f"{run.name} did not finish within {ENDLESS_LIMIT_SECONDS:g} s, which is its limit "
-                "for a while because the same call hung on another node"
-            )
-
-    def _close_sandbox(self) -> None:
-        if self._sandbox is not None:
-            self._sandbox.close()
-            self._sandbox = None
-
     def _convict(self, call_id: CallId, is_endless: bool, what: str) -> CommandError:
         """Record a verdict, and return the caller's error."""
-        is_new = call_id[0] not in self.suspects.guilty_commands()
+        is_new = call_id.command not in self.suspects.guilty_commands()
         self.suspects.convict(call_id, is_endless)
-        self.second_passed()
-        text = f"{call_id[0]} {what}; nothing changed"
+        self._announce()
+        text = f"{call_id.command} {what}; nothing changed"
         if self._is_log_due() or is_new:
             self._host.log_error(
-                f"{text}. For {GUILTY_COMMAND_SECONDS / 60:g} minutes, its calls run in a separate "
-                f"process{', with a shorter limit' if is_endless else ''}"
+                f"{text}. For {GUILTY_COMMAND_SECONDS / 60:g} minutes, its calls are tested in a "
+                f"separate process first{', with a shorter limit' if is_endless else ''}"
             )
         return CommandError(text)
 

@@ -8,9 +8,10 @@ from pyraft_fast._server.writes.calls cimport CallTally
 
 
 cdef class Progress:
-    cdef list positions, words, onces
+    cdef readonly list positions, words, onces
     cdef dict results, errors
     cdef Py_ssize_t done
+    cdef bint is_held
     cdef readonly object base, term
     cdef object now_ms, since_ms, until_ms
     cdef double began

@@ -12,7 +12,7 @@ The leader may lack a command, or have other types for it, while a program is ro
 
 Slow calls are computed in several time slices, and the node serves its clients in between. A slow
 timer also ends the round of timers: the others get no result, and are called again behind whatever
-has been waiting.
+has been waiting. A call that a child is testing (`trials`) ends its slice in the same way.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import count
 from typing import Any, Final, TypeAlias
 
@@ -60,6 +61,7 @@ logger = get_logger(__name__)
 SLICE_SECONDS: Final = 0.01  # of computing, before sockets are polled again
 BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where going on costs more
 BREAK_SECONDS: Final = 0.005  # after such a slice, so that reads can finish their round
+TRIAL_POLL_SECONDS: Final = 0.02  # between looks at the child that tests a call
 IN_FLIGHT_ITEMS_MAX: Final = 256  # no batch starts behind more changes, since calls look at them
 PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
 ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
@@ -99,6 +101,7 @@ class Progress:
         self.words = [call[0] for call in calls.values()]
         self.onces = [call[1] for call in calls.values()]
         self.done = 0
+        self.is_held = False  # a child is testing the next call
         self.results: dict[int, Any] = {}  # by position, like `errors`
         self.errors: dict[int, Any] = {}
         self.base, self.term, self.began = base, term, began
@@ -180,6 +183,7 @@ class Stage:
         if leads != self._leads:
             self._leads = leads
             self._queue.clear()
+            self._supervisor.trials.close()
             self._drop_flight()
         self.wake()
 
@@ -374,9 +378,10 @@ class Stage:
         """Run a batch's calls for a time slice. After the last, propose it with their results."""
         store, reader = self._host.store, self._reader
         now_ms = reader.read_queue.clock_ms
+        goes_on = progress.done > 0 or progress.is_held
         # Suppose the calls take 100 ms, and one of the items that they see expires every 10 ms.
         # They can only succeed if they run for the time at which they will be done.
-        early_ms = staged.took_ms * 5 // 4 if staged.misses and not progress.done else 0
+        early_ms = staged.took_ms * 5 // 4 if staged.misses and not goes_on else 0
         if self._leads:
             now_ms = max(now_ms, self._log_time_ms()) + early_ms
         now_ms = progress.now_ms = max(now_ms, progress.now_ms)
@@ -385,7 +390,7 @@ class Stage:
         ]
         with self._host.data_lock:
             before_ms, store.now_ms, reader.reading = store.now_ms, now_ms, True
-            self._supervisor.begin(progress.done > 0)
+            self._supervisor.begin(goes_on)
             self._executor.begin(earlier + staged.changes)
             try:
                 self._run_calls(staged, progress)
@@ -417,6 +422,7 @@ class Stage:
 
     def _run_calls(self, staged: Staged, progress: Progress) -> None:
         stopwatch, until = self._reader.stopwatch, self._monotonic() + BATCH_SLICE_SECONDS
+        is_alone = partial(self._is_alone, staged, progress)
         while progress.done < len(progress.words):
             place = progress.done
             progress.done += 1
@@ -426,7 +432,13 @@ class Stage:
             if staged.skips_timers and self._executor.is_timer(words):
                 continue
             began_ns = monotonic_ns()
-            data, changes, size, answer = self._supervisor.run(progress.words, place, self.failure)
+            result = self._supervisor.run(progress.words, place, self.failure, is_alone)
+            was_held, progress.is_held = progress.is_held, result is None
+            if result is None:
+                progress.done = place
+                self._rest(staged, TRIAL_POLL_SECONDS)
+                return
+            data, changes, size, answer = result
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
             self.times[words[0].lower()].add(took_ns, 1)
@@ -441,16 +453,25 @@ class Stage:
                 if not isinstance(answer, (Wait, *SURELY_NOT)):
                     staged.numbers[str(once[1])] = integer(once[2])
             # The time is also up after every interrupted call.
-            if self._monotonic() > until or self._supervisor.is_outdated():
-                self._rest(staged, self._executor.is_timer(words))
+            if was_held or self._monotonic() > until or self._supervisor.is_outdated():
+                if self._executor.is_timer(words):
+                    for pending in (staged, *self._queue.values()):
+                        pending.skips_timers = True
+                self._rest(staged, BREAK_SECONDS)
                 return
 
-    def _rest(self, staged: Staged, was_timer: bool) -> None:
-        """Let the node do its other work after slow calls."""
+    def _is_alone(self, staged: Staged, progress: Progress) -> bool:
+        """Whether a batch has a single call, for which no other write is waiting."""
+        if not self._leads:  # the leader has paused its whole queue
+            return False
+        if staged.batch.count > 1 or self._executor.is_timer(progress.words[0]):
+            return False  # later timers are not called until this one is answered
+        return self._queue.keys() <= {staged.key}  # its node may have sent it again
+
+    def _rest(self, staged: Staged, seconds: float) -> None:
+        """Let the node do its other work before the stage goes on."""
         staged.is_barrier = self._is_resting = True  # later batches must see the extended leases
-        self._loop.call_later(BREAK_SECONDS, self._end_rest)
-        for pending in (staged, *self._queue.values()) if was_timer else ():
-            pending.skips_timers = True
+        self._loop.call_later(seconds, self._end_rest)
 
     def _end_rest(self) -> None:
         self._is_resting = False

@@ -1,11 +1,11 @@
-"""The calls that may have cost a node, and that run in a forked child from then on.
+"""The calls that may have cost a node, and that are tested in a forked child first.
 
     suspect   It was running when its node died, or lost the leadership. `kill -9` hits innocent
               calls too, so it is forgotten as soon as it has passed in a child.
     guilty    It has crashed that child too, or has reached the time limit. Nodes tell each other
               of these every second and on each new link, so a restart forgets none.
 
-The same call is isolated for a day. For a shorter time, so are all calls of its command, because
+The same call is tested for a day. For a shorter time, so are all calls of its command, because
 callers often come back with other arguments. Its timers count as such calls. This module does no
 I/O.
 """
@@ -14,31 +14,50 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from pyraft_fast._ipc.call_mark import GUILTY_KIND, GUILTY_PREFIX, RunningCall
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._serialization import convert, packb
+from pyraft_fast.errors import TryAgain
 
 CALL_SECONDS: Final = 86_400.0
 SUSPECT_COMMAND_SECONDS: Final = 10.0
 SUSPECT_COMMAND_CALLS: Final = 100  # that must pass too, or a rare command would go untried
 GUILTY_COMMAND_SECONDS: Final = 600.0
 ENDLESS_LIMIT_SECONDS: Final = 1.0  # for the command of a call that has reached the limit
-QUICK_LIMIT_SECONDS: Final = 5.0  # for a suspect that had only just begun; see `Trial`
+QUICK_LIMIT_SECONDS: Final = 5.0  # for a suspect that had only just begun; see `TrialLimit`
 QUICK_MS_MAX: Final = 500
 REPORT_SECONDS_MAX: Final = 1.0  # a running call is reported ten times as often
 SUSPECTS_MAX: Final = 100  # then the oldest is forgotten
 TIMER_FOR: Final = "the timer for "  # begins the command of a call that a timer makes
 
-CallId: TypeAlias = tuple[str, int]  # a command, and the checksum of its arguments
+
+class CallId(NamedTuple):
+    """Identifies a call on every node, and in each of its attempts."""
+
+    command: str
+    checksum: int  # of its arguments
+
+    @classmethod
+    def of(cls, call: RunningCall) -> CallId:
+        """The id of a call that a mark names."""
+        return cls(call.command, call.checksum)
+
+
+def stuck_error(command: str, nid: str) -> TryAgain:
+    """The error for a call in which another node is stuck."""
+    return TryAgain(
+        f"'{command}' was not executed: node {nid} has been running the same call for seconds. If "
+        "it never ends, restart that node with kill -9"
+    )
 
 
 def _runs_same_write(command: str, other: str) -> bool:
     return command.removeprefix(TIMER_FOR) == other.removeprefix(TIMER_FOR)
 
 
-class Trial(NamedTuple):
+class TrialLimit(NamedTuple):
     """How long a call may run in a child.
 
     A child has no other threads, so a write that waits for a thread pool hangs only there. If a
@@ -75,8 +94,9 @@ class Suspects:
 
     def report(self, nid: str, call: RunningCall) -> None:
         """Take note of what a node is running, or was running when it died."""
-        self._forget(lambda _, one: one.nid == nid)
-        call_id, known = call[:2], self.known.get(call[:2])
+        self._forget(lambda _, suspect: suspect.nid == nid)
+        call_id = CallId.of(call)
+        known = self.known.get(call_id)
         if not call.command or (known is not None and known.is_guilty):
             return
         if call.ran_ms >= call.limit_ms:
@@ -94,42 +114,41 @@ class Suspects:
         known, since = self.known.get(call_id), self._monotonic() - age_seconds
         # A verdict gets a little younger each time that a note carries it.
         if known is None or not known.is_guilty or since > known.since + SUSPECT_COMMAND_SECONDS:
-            self._add(call_id, Suspect(since, True, is_endless, True))
+            self._add(call_id, Suspect(since, is_guilty=True, is_endless=is_endless, is_slow=True))
 
     def acquit(self, call_id: CallId) -> None:
         """This very call has passed."""
-        for other, suspect in self.known.items():
-            suspect.trials_left -= _runs_same_write(other[0], call_id[0])
-        self._forget(lambda other, one: other == call_id and not one.is_guilty)
+        for suspect in self._of_command(call_id.command).values():
+            suspect.trials_left -= 1
+        self._forget(lambda other, suspect: other == call_id and not suspect.is_guilty)
 
-    def acquit_command(self, command: str) -> bool:
-        """Its calls cannot be tried in a child.
+    def acquit_command(self, command: str) -> None:
+        """Trust a command whose calls cannot be tested in a child."""
+        same = self._of_command(command)
+        self._forget(lambda other, suspect: other in same and not suspect.is_guilty)
 
-        Returns False, once, if another node was still running one. News of that may be waiting.
-        """
-        same = {call: one for call, one in self.known.items() if _runs_same_write(call[0], command)}
-        running = [suspect for suspect in same.values() if suspect.nid]
-        for suspect in running:
-            suspect.nid = ""
-        if not running:
-            self._forget(lambda other, one: other in same and not one.is_guilty)
-        return not running
+    def _of_command(self, command: str) -> dict[CallId, Suspect]:
+        return {
+            call_id: suspect
+            for call_id, suspect in self.known.items()
+            if _runs_same_write(call_id.command, command)
+        }
 
-    def trial_of(self, call_id: CallId, seconds_max: float) -> Trial | None:
-        """None if a call may run in this process."""
+    def limit_of(self, call_id: CallId, seconds_max: float) -> TrialLimit | None:
+        """The limit for a call's test in a child, or None if it needs no test."""
         now, term = self._monotonic(), self._term()
-        found = [
-            suspect for other, suspect in self.known.items()
-            if _runs_same_write(other[0], call_id[0]) and suspect.term < term
-            and (other == call_id or suspect.covers_command(now))
-        ]  # fmt: skip
-        if any(suspect.is_endless and suspect.covers_command(now) for suspect in found):
-            return Trial(ENDLESS_LIMIT_SECONDS, True)
-        if any(suspect.is_slow for suspect in found) or (
-            found and seconds_max <= QUICK_LIMIT_SECONDS
-        ):
-            return Trial(seconds_max, True)
-        return Trial(QUICK_LIMIT_SECONDS, False) if found else None
+        reasons = [
+            suspect
+            for other, suspect in self._of_command(call_id.command).items()
+            if suspect.term < term and (other == call_id or suspect.covers_command(now))
+        ]
+        if not reasons:
+            return None
+        if any(suspect.is_endless and suspect.covers_command(now) for suspect in reasons):
+            return TrialLimit(ENDLESS_LIMIT_SECONDS, is_final=True)
+        if seconds_max <= QUICK_LIMIT_SECONDS or any(suspect.is_slow for suspect in reasons):
+            return TrialLimit(seconds_max, is_final=True)
+        return TrialLimit(QUICK_LIMIT_SECONDS, is_final=False)
 
     def is_endless(self, call_id: CallId) -> bool:
         """Whether this very call has lately reached its limit."""
@@ -137,11 +156,11 @@ class Suspects:
         return bool(suspect and suspect.is_endless and suspect.covers_command(self._monotonic()))
 
     def guilty_commands(self) -> list[str]:
-        """The commands whose calls are all isolated now."""
+        """The commands whose calls are all tested first."""
         now, known = self._monotonic(), [*self.known.items()]  # any thread may ask
         return sorted(
             {
-                call[0]
+                call.command
                 for call, suspect in known
                 if suspect.is_guilty and suspect.covers_command(now)
             }
@@ -174,7 +193,7 @@ class Suspects:
     def note(self) -> bytes | None:
         """Forget what is too old, and encode the verdicts for other nodes, if there are any."""
         now = self._monotonic()
-        self._forget(lambda _, one: now - one.since > CALL_SECONDS)
+        self._forget(lambda _, suspect: now - suspect.since > CALL_SECONDS)
         verdicts = [
             [*call_id, suspect.is_endless, now - suspect.since]
             for call_id, suspect in self.known.items()
@@ -188,13 +207,13 @@ class Suspects:
             return False
         verdicts = convert(unpackb(note)[2], list[tuple[str, int, bool, float]], "a note on calls")
         for command, checksum, is_endless, age_seconds in verdicts:
-            self.convict((command, checksum), is_endless, age_seconds)
+            self.convict(CallId(command, checksum), is_endless, age_seconds)
         return True
 
     def _add(self, call_id: CallId, suspect: Suspect) -> None:
         self.known[call_id] = suspect
         if len(self.known) > SUSPECTS_MAX:
-            del self.known[min(self.known, key=lambda one: self.known[one].since)]
+            del self.known[min(self.known, key=lambda other: self.known[other].since)]
 
     def _forget(self, is_over: Callable[[CallId, Suspect], bool]) -> None:
         self.known = {

@@ -28,7 +28,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_leader_busy_with": "all writes wait for a slow call on the leader",
     "raft_commands_refused": "these commands are refused until all nodes run the same code",
     "raft_commands_suspended": "these commands are suspended, because nodes' results differed",
-    "raft_commands_isolated": "these commands have crashed or hung, and run in isolation",
+    "raft_commands_isolated": "these commands have crashed or hung, and are tested before they run",
     "raft_migrations_failed": "the new release cannot take over",
     "raft_machines_waiting": "a node's own calls are refused until the cluster runs its release",
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",

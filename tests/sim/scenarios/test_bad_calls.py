@@ -13,6 +13,7 @@ from pyraft_fast import Leases, Machine, Timers, read, write
 from pyraft_fast._commands.state import rules
 from pyraft_fast._server.stage.suspects import SUSPECT_COMMAND_CALLS
 from pyraft_fast._server.stage.takeover import BUSY
+from pyraft_fast._server.stage.trials import CHILDREN_MAX
 from pyraft_fast._server.stage.watchdog import BUSY_SECONDS
 from pyraft_fast.machines._classes.timers import TimerTable
 from tests.sim.cluster import Cluster
@@ -104,12 +105,18 @@ def cluster():
         yield made
 
 
+def limit_writes(cluster, seconds):
+    for node in cluster.nodes:
+        cluster.client(node).call("config", "set", "raft-write-timeout", seconds)
+
+
 def lost(cluster):
     return [node for node in cluster.nodes if not node.is_up or node.is_paused]
 
 
 @pytest.mark.parametrize(("how", "verdict"), [("crash", "crashed"), ("hang", "did not finish")])
 def test_a_bad_call_costs_one_node_however_often_it_is_sent(cluster, how, verdict):
+    limit_writes(cluster, 3)
     leader, followers = cluster.leader(), cluster.followers()
     for node in followers * 2:
         error = cluster.client(node).send("photos.shrink", how).error
@@ -118,6 +125,45 @@ def test_a_bad_call_costs_one_node_however_often_it_is_sent(cluster, how, verdic
     assert cluster.client().call("photos.shrink", "fine") == 1
     assert cluster.client().info()["raft_commands_isolated"] == "photos.shrink"
     assert "photos.shrink" in cluster.leader().log
+
+
+def test_other_writes_go_on_while_a_child_tests_a_call_that_hangs(cluster):
+    limit_writes(cluster, 8)
+    leader, followers = cluster.leader(), cluster.followers()
+    reply = cluster.client(followers[0]).send("photos.shrink", "hang")
+    cluster.run(3)
+    for count, node in enumerate(followers, 1):
+        other = cluster.client(node).send("photos.shrink", "fine")
+        assert other.result() == count and other.seconds < 0.1
+    assert reply.error.startswith("TRYAGAIN")
+    cluster.run(8)
+    again = cluster.client(followers[1]).send("photos.shrink", "hang")
+    assert "did not finish within 8 s" in again.error and again.seconds < 0.1
+    assert lost(cluster) == [leader]
+
+
+def test_other_timers_go_on_while_a_child_tests_one_that_hangs(cluster):
+    limit_writes(cluster, 12)
+    leader, client = cluster.leader(), cluster.client(cluster.follower())
+    client.call("photos.plan", "hang", 1)
+    cluster.run_until(lambda: "isolated call" in cluster.simulation.faults)
+    client.call("photos.plan", "fine", 2)
+    cluster.run(1)
+    assert client.call("photos.numbers") == [0, 1]
+    assert client.call("photos.failures") == 0
+    cluster.run(12)
+    assert client.call("photos.failures") >= 1
+    assert lost(cluster) == [leader]
+
+
+def test_calls_that_hang_with_many_arguments_have_only_a_few_children(cluster):
+    followers = cluster.followers()
+    client = cluster.client(followers[0])
+    replies = [client.send("photos.shrink", "hang", at) for at in range(CHILDREN_MAX + 2)]
+    assert all(reply.error.startswith("TRYAGAIN") for reply in replies[:-1])
+    trials = [node.service.shard.supervisor.trials for node in followers]
+    assert sum(len(each.running) for each in trials) == CHILDREN_MAX
+    assert client.call("photos.shrink", "fine") == 1
 
 
 def test_an_endless_read_costs_one_node_wherever_it_is_sent_again(cluster):
@@ -200,12 +246,12 @@ def test_a_read_whose_node_was_only_killed_is_served_elsewhere(cluster):
 
 
 def test_a_call_that_has_only_begun_to_hang_when_leadership_moves_costs_one_node(cluster):
+    limit_writes(cluster, 6)
     leader, (second, third) = cluster.leader(), cluster.followers()
     reply = cluster.client(third).send("photos.shrink", "hang")
     cluster.run(0.3)
     cluster.client(second).call("raft", "transfer", second.nid)
-    assert reply.error.startswith("TRYAGAIN")
-    cluster.run(0.5)
+    assert "did not finish within 6 s" in reply.error
     assert "did not finish" in cluster.client(third).send("photos.shrink", "hang").error
     assert lost(cluster) == [leader]
 

@@ -160,7 +160,8 @@ def test_a_migration_that_crashes_only_after_its_rehearsal_costs_one_node(monkey
             machine = asyncio.get_running_loop().process.machine
             if machine in rehearsed:
                 crash()
-            rehearsed.add(machine)
+            if machine.sandbox is None:  # a child's memory is its own
+                rehearsed.add(machine)
 
     fork_with(monkeypatch, lambda: [True])
     monkeypatch.setattr(SnapshotScheduler, "save_copy", lambda it, saved, _: it.want(saved, None))

@@ -22,14 +22,13 @@ import pytest
 from pyraft_fast import Machine, Table, read, write
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._ipc.call_mark import RunningCall, map_mark, read_mark
-from pyraft_fast._server.stage import suspects, watchdog
+from pyraft_fast._server.stage import suspects, trials, watchdog
 from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually, service
 
 ANSWER = threading.Event()
 DICE = random.Random()
 ENGINES = []
-NODE_PID = os.getpid()
 POOL = ThreadPoolExecutor(1)
 
 
@@ -55,14 +54,10 @@ class Photos(Machine):
             faulthandler.disable()
             resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
             ctypes.string_at(0)
-        elif how == "stop":
-            os.kill(NODE_PID, signal.SIGHUP)
-        elif how == "kill":
-            os.kill(NODE_PID, signal.SIGKILL)
+        elif how == "gated":
+            eventually(lambda: os.path.exists(name))
         elif how == "shutdown":
             ENGINES[-1].shutdown_asked()
-        elif how == "probe":
-            os.kill(NODE_PID, 0)
         elif how == "pool":
             POOL.submit(int).result()
         elif how == "draw":
@@ -115,6 +110,7 @@ def node(tmp_path, monkeypatch, request):
     monkeypatch.setattr(watchdog, "SLOW_SECONDS", 0.1)
     monkeypatch.setattr(watchdog, "GRACE_SECONDS", 0.1)
     monkeypatch.setattr(suspects, "QUICK_LIMIT_SECONDS", 0.2)
+    monkeypatch.setattr(trials, "HOLD_SECONDS", 30)  # a fork can be slow on a busy host
     made = FakeNode(tmp_path, write_seconds_max=1)
     made.machines = Machines(made)
     made.machines.add(getattr(request, "param", Photos))
@@ -157,7 +153,8 @@ def alarm():
 
 
 @pytest.mark.parametrize("node", [Valves], indirect=True)
-def test_a_write_leaves_no_alarm_behind(node, alarm):
+def test_a_write_leaves_no_fatal_alarm_behind(node, alarm, monkeypatch):
+    monkeypatch.setattr(signal, "getsignal", lambda number: signal.SIG_DFL)
     with node.client() as client:
         for command in ("open", "close", "take"):
             client.ask(f"valves.{command} a")
@@ -173,13 +170,11 @@ def test_a_method_of_ours_that_a_write_has_scheduled_does_not_stop_the_node(node
 
 
 @pytest.mark.parametrize("node", [Valves], indirect=True)
-def test_a_fatal_alarm_is_cancelled_even_if_no_source_shows_it(node, alarm, monkeypatch):
-    monkeypatch.setattr(signal, "getsignal", lambda number: signal.SIG_DFL)
-    executor = node.engine._service.shard.supervisor._executor
-    monkeypatch.setattr(executor, "sets_alarm", bool)
+def test_an_alarm_with_a_handler_is_left_to_the_program(node, alarm, monkeypatch):
+    monkeypatch.setattr(signal, "getsignal", lambda number: print)
     with node.client() as client:
         client.ask("valves.close a")
-        assert not node.in_loop(alarm)
+        assert node.in_loop(alarm)
 
 
 def test_writes_that_set_no_alarm_leave_that_of_the_program_alone(node, alarm):
@@ -218,24 +213,28 @@ def test_a_suspect_command_draws_a_new_id_for_each_call(node):
         assert len({client.ask("photos.add a draw") for _ in range(3)}) == 3
 
 
-def test_a_write_that_tells_its_process_to_stop_does_so_only_once(node):
-    received = []
-    before = signal.signal(signal.SIGHUP, lambda *_: received.append(1))
-    try:
-        with node.client() as client:
-            assert client.ask("photos.add a probe", "photos.add a stop") == [os.getpid()] * 2
-            eventually(lambda: received)
-            assert "crashed its process" in client.ask("photos.add b stop")
-            assert client.ask("photos.show") == [["a", 2, 0]] and received == [1]
-    finally:
-        signal.signal(signal.SIGHUP, before)
+def test_a_slow_suspect_makes_way_and_its_next_attempt_runs_once(node, tmp_path, monkeypatch):
+    monkeypatch.setattr(trials, "HOLD_SECONDS", 0.1)
+    node.settings.write_seconds_max = 30
+    gate, tests = tmp_path / "gate", service(node).shard.supervisor.trials
+    with node.client() as caller, node.client() as other:
+        other.ask("photos.add a")
+        suspect(node, ran_ms=900)
+        caller.send(f"photos.add {gate} gated")
+        eventually(lambda: tests.pending)
+        assert other.ask("photos.show") == [["a", 1, 0]]
+        assert other.ask("photos.delete a") is None
+        assert caller.reply().startswith("-TRYAGAIN photos.add was not executed")
+        gate.touch()
+        assert caller.ask(f"photos.add {gate} gated") == os.getpid()
+        assert other.ask("photos.show") == [[str(gate), 1, 0]]
+        assert not tests.pending
 
 
-@pytest.mark.parametrize("how", ["kill", "shutdown"])
-def test_a_child_that_would_stop_its_node_ends_instead(node, how):
+def test_a_child_that_would_stop_its_node_ends_instead(node):
     suspect(node, ran_ms=900)
     with node.client() as client:
-        assert "crashed its process" in client.ask(f"photos.add a {how}")
+        assert "crashed its process" in client.ask("photos.add a shutdown")
         assert client.ask("photos.show") == []
 
 
