@@ -35,3 +35,4 @@ HALF_DONE_WRITES: Final = 6  # a handler that has changed data cannot answer TRY
 GROWN_CONTAINERS: Final = 6  # one that a handler has enlarged by an eighth is checked in full
 
 # Level 7, release 0.7
+STATED_EXPIRY: Final = 7  # in a write that a handler calls, longer text loses its expiry too

@@ -41,6 +41,12 @@ class AssignedDict:
     def __deepcopy__(self, memo: dict[int, Any]) -> dict[Any, Any]:
         return deepcopy(self.plain, memo)
 
+    def set(self, key: Any, value: Any, *, keep_expiry: bool) -> None:
+        """Like `Table.set`."""
+        if not (keep_expiry and key in self.plain):
+            self.ttls.pop(key, None)
+        self.plain[key] = value
+
     def expire(self, key: Any, seconds: float | None) -> None:
         """Like `Table.expire`."""
         self.seconds_left(key)

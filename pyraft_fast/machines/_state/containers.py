@@ -51,12 +51,17 @@ class CounterTable(StoredDict):
     def update(self, other: Any = (), **more: Any) -> None:
         """Add counts, or count the elements of an iterable."""
         for key, count in _counts(other, more).items():
-            self[key] += count
+            self._add(key, count)
 
     def subtract(self, other: Any = (), **more: Any) -> None:
         """The opposite of `update`."""
         for key, count in _counts(other, more).items():
-            self[key] -= count
+            self._add(key, -count)
+
+    def _add(self, key: Any, count: int) -> None:
+        self[key] += count
+        if self.unstated:  # counting keeps the expiry, and the program has assigned nothing
+            self.unstated.discard(self.name_of(key))
 
     def copy(self) -> Counter[Any]:
         """A Counter with the same items."""

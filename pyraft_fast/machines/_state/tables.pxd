@@ -36,6 +36,7 @@ cdef class StoredDict(StoreView):
     cdef public object spellings
     cdef public bint is_iterated, has_read_items
     cdef public bint has_warned
+    cdef public set unstated, warned_commands
     cdef public Py_ssize_t resizes
 
     @cython.locals(names=ValueType)
@@ -48,3 +49,4 @@ cdef class StoredDict(StoreView):
     cpdef bint has(self, str name) except -1
     cpdef bint was_there(self, str name) except -1
     cpdef forget(self)
+    cpdef capture(self, list captured)

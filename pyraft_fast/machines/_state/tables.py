@@ -6,8 +6,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from datetime import timedelta
-from decimal import Decimal
-from enum import Enum
 from itertools import chain, filterfalse
 from typing import Any, Final
 
@@ -15,9 +13,12 @@ import msgspec
 from msgspec.inspect import AnyType, StrType
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._commands.state.rules import STATED_EXPIRY
+from pyraft_fast._legacy.machines.replays import counted_as_read, is_replayed_below, kept_expiry
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._state.expiry import keeps_expiry, warn_unstated
 from pyraft_fast.machines._state.transaction import (
     GONE,
     MachineTransaction,
@@ -39,7 +40,6 @@ logger = get_logger(__name__)
 
 NONE: Final = object()  # in place of an argument that was not given
 EXPIRY_SECONDS_MAX: Final = 10**15  # deadlines are signed 64-bit milliseconds
-NUMBERS: Final = (int, float, Decimal)
 
 
 def fields_of(machine: Any) -> StoredFields:
@@ -109,20 +109,6 @@ class StoredFields(StoreView):
         return value
 
 
-def _is_update(old: Any, new: Any) -> bool:
-    """Whether `new` looks like the result of `old += ...`, which keeps an item's expiry.
-
-    Going from 1 to 2 does. Going from "held" to "paid" replaces the item, which must then stay.
-    """
-    if old is None or isinstance(new, (bool, Enum)):
-        return False
-    if isinstance(new, (list, set, dict, bytearray)):
-        return new is old
-    if isinstance(new, (str, bytes, tuple)):
-        return type(new) is type(old) and len(new) > len(old) and new[: len(old)] == old
-    return hasattr(new, "__add__") or hasattr(new, "__iadd__")
-
-
 class StoredDict(StoreView):
     """The implementation of a machine's `dict` and `Table` fields."""
 
@@ -144,6 +130,9 @@ class StoredDict(StoreView):
         self.is_iterated = self.has_read_items = False  # by the running command
         self.resizes = 0  # changes when it gains or loses a key, or the command ends
         self.has_warned = False
+        # The items with a deadline that the command has assigned, without saying if it stays.
+        self.unstated: set[str] = set()
+        self.warned_commands: set[str] = set()  # about that
 
     def form_of(self, name: str) -> ValueType:
         return self.form
@@ -243,16 +232,15 @@ class StoredDict(StoreView):
         value = self.fetch(name)
         if value is GONE:
             return default
-        if (self.deadlines or self.has_deadlines()) and (
-            type(value) in NUMBERS or self._may_be_updated(value)
-        ):
-            self.updated.add(name)
+        if self.deadlines or self.has_deadlines():
+            self._note_read(name, value, True)
         return value
 
-    def _may_be_updated(self, value: Any) -> bool:
-        """Whether reading it in any way lets an assignment keep the expiry. Text needs `+=`."""
-        is_replayed = self.transaction.store.level < LEVEL_MIN
-        return not (is_replayed or isinstance(value, (str, bytes, tuple)))
+    def _note_read(self, name: str, value: Any, is_get: bool) -> None:
+        """Record that the command has read an item with `get`, or else with `setdefault`."""
+        is_replayed = is_replayed_below(self.transaction, STATED_EXPIRY)
+        if not is_replayed or counted_as_read(self.transaction.store.level, value, is_get):
+            self.updated.add(name)
 
     def __contains__(self, key: Any) -> bool:
         name = self.find_name(key)
@@ -260,16 +248,10 @@ class StoredDict(StoreView):
 
     def __setitem__(self, key: Any, value: Any) -> None:
         name = self.name_of(key)
-        if (self.updated and name in self.updated) or (
-            self.has_read_items
-            and (self.deadlines or self.has_deadlines())
-            and self._may_be_updated(value)
-        ):
-            deadline = self.deadline_of(name)
-            is_update = deadline is not None and _is_update(self.fetch(name), value)
-            self.assign(name, value)
-            if is_update:
-                self.deadlines[name] = deadline
+        if not self.is_used:
+            self.enter()
+        if (self.deadlines or self.has_deadlines()) and self.deadline_of(name) is not None:
+            self._assign_expiring(name, value)
         elif self.deadlines or self.removed:
             self.assign(name, value)
         elif self.is_simple and type(value) is self.kind and storable(value):
@@ -277,6 +259,23 @@ class StoredDict(StoreView):
             self.changes[name] = value
         else:
             self.assign(name, value)
+
+    def _assign_expiring(self, name: str, value: Any) -> None:
+        """Run a plain assignment to an item that has a deadline."""
+        keep_expiry = False
+        if is_replayed_below(self.transaction, STATED_EXPIRY):
+            keep_expiry = kept_expiry(self, name, value)
+        elif self.has(name):  # or else it has expired, and this is a new item
+            self.unstated.add(name)
+            if name in self.updated or self.has_read_items:
+                keep_expiry = keeps_expiry(self.fetch(name), value)
+        self._replace(name, value, keep_expiry)
+
+    def _replace(self, name: str, value: Any, keep_expiry: bool) -> None:
+        deadline = self.deadline_of(name) if keep_expiry else None
+        self.assign(name, value)
+        if deadline is not None:
+            self.deadlines[name] = deadline
 
     def __delitem__(self, key: Any) -> None:
         self.remove(self._existing(key))
@@ -292,6 +291,8 @@ class StoredDict(StoreView):
         StoreView.forget(self)
         self.is_iterated = self.has_read_items = False
         self.resizes += 1
+        if self.unstated:
+            self.unstated.clear()
         if self.spellings is not None:
             self.spellings.asked.clear()
 
@@ -410,8 +411,8 @@ class StoredDict(StoreView):
         if value is GONE:
             self.assign(name, default)
             return default
-        if (self.deadlines or self.has_deadlines()) and self._may_be_updated(value):
-            self.updated.add(name)
+        if self.deadlines or self.has_deadlines():
+            self._note_read(name, value, False)
         return value
 
     def update(
@@ -454,6 +455,24 @@ class StoredDict(StoreView):
 
     # Expiry
 
+    def set(self, key: Any, value: Any, *, keep_expiry: bool) -> None:
+        """Set an item. With `keep_expiry` its deadline stays; otherwise it never expires."""
+        name = self.name_of(key)
+        self._replace(name, value, keep_expiry and self.has(name))
+        self.unstated.discard(name)
+
+    def capture(self, captured: list[Any]) -> None:
+        """Also warn about an assignment that has decided an expiry, once for each command."""
+        StoreView.capture(self, captured)
+        command = self.transaction.command
+        if not self.unstated or command in self.warned_commands:
+            return
+        for name in self.unstated:
+            if self.changes.get(name) is not None:
+                self.warned_commands.add(command)
+                warn_unstated(command, self.title, self.attribute, name in self.deadlines)
+                return
+
     def expire(self, key: Any, seconds: float | None) -> None:
         """Expire an item after `seconds`; None removes its expiry. Raises KeyError."""
         name = self._existing(key)
@@ -468,6 +487,7 @@ class StoredDict(StoreView):
             seconds = EXPIRY_SECONDS_MAX  # `sys.maxsize` or infinity for "never"
         ms = None if seconds is None else max(0, round(seconds * 1000))
         self.deadlines[name] = None if ms is None else store.now_ms + ms
+        self.unstated.discard(name)
 
     def seconds_left(self, key: Any) -> float | None:
         """The time until an item expires, or None if it never does. Raises KeyError."""

@@ -39,7 +39,7 @@ class PlainTable(dict[Any, Any]):
         self.left: dict[Any, float] = {}
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        if not (isinstance(value, dict) and self.get(key) is value):  # looks like `|=`
+        if not (isinstance(value, dict) and self.get(key) is value):  # as in `|=`
             self.left.pop(key, None)
         super().__setitem__(key, value)
 
@@ -52,6 +52,11 @@ class PlainTable(dict[Any, Any]):
         made.update(deepcopy(dict(self), memo))
         made.left = dict(self.left)
         return made
+
+    def set(self, key: Any, value: Any, keep_expiry: bool) -> None:
+        if not (keep_expiry and key in self):
+            self.left.pop(key, None)
+        super().__setitem__(key, value)
 
     def expire(self, key: Any, seconds: float | None) -> None:
         self.seconds_left(key)

@@ -102,6 +102,7 @@ for row in X.values(B, B, limit=2): EDIT(row)
 m.rows.expire(I, 8 + 10 * N)
 m.rows.expire(first(m.rows), 8)
 m.rows.expire(I, None)
+m.rows.set(I, R, keep_expiry=Y)
 """.strip().splitlines()
 QUERIES: Final = """
 out = X.keys(), X.count()

@@ -1,0 +1,39 @@
+"""What a plain assignment does to an item's expiry, and the warning that asks the author."""
+
+from __future__ import annotations
+
+from collections import deque
+from datetime import date, timedelta
+from enum import Enum
+from numbers import Number
+from typing import Final
+
+from pyraft_fast._loggers import get_logger
+
+logger = get_logger(__name__)
+
+CONTAINERS: Final = (list, set, dict, deque, bytearray)
+
+
+def keeps_expiry(old: object, new: object) -> bool:
+    """Whether assigning `new` keeps the expiry of an item that the command has read as `old`.
+
+    It does for numbers and dates, and for a container that is assigned to its own key.
+    """
+    if isinstance(new, CONTAINERS):
+        return new is old
+    return _is_quantity(old) and _is_quantity(new)
+
+
+def _is_quantity(value: object) -> bool:
+    return isinstance(value, (Number, date, timedelta)) and not isinstance(value, (bool, Enum))
+
+
+def warn_unstated(command: str, title: str, attribute: str, is_kept: bool) -> None:
+    """Say what an assignment has done to an expiry, and show the line that states it."""
+    effect = "still expires" if is_kept else "will never expire"
+    logger.warning(
+        "%s assigned to an item of %s that had a deadline, and the item %s. If you mean that, "
+        "write self.%s.set(key, value, keep_expiry=%s); otherwise pass keep_expiry=%s",
+        command, title, effect, attribute, is_kept, not is_kept,
+    )  # fmt: skip
