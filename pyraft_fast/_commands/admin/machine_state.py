@@ -60,7 +60,9 @@ def do_state(node: AdminHost, words: Words) -> str:
         known = ", ".join(sorted(lineages)) or "none"
         raise CommandError(f"this node has no machine {name!r:.100}; it has {known}")
     shape = lineages[name].newest.shape
-    forms = {shape.attribute(name): form for name, form in (shape.fields | shape.implicit).items()}
+    stored = lineages[name].newest.machine._fields.data
+    assigned = {field: form for field, form in shape.implicit.items() if field in stored}
+    forms = {shape.attribute(name): form for name, form in (shape.fields | assigned).items()}
     tables = [*map(shape.attribute, shape.tables)]
     fields = [field for field in (*forms, *tables) if not field.startswith("@")]
     offset, item, most = 0, None, OVERVIEW_ITEMS

@@ -279,7 +279,7 @@ def _inspect(kind: type[Machine]) -> Shape:
             "%s is also in the version before, so it changes the data a second time. If you have "
             "only copied it, delete it before you deploy; otherwise %s", step, advice,
         )  # fmt: skip
-    implicit = implicit_fields(kind, {*hints, *base})
+    implicit = implicit_fields(kind, {*hints, *base, *state.names.values(), "_shape"})
     for name, place in (*state.places.items(), *implicit.items()):
         setattr(kind, name, place)
     return Shape(

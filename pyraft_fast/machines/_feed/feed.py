@@ -231,8 +231,9 @@ class Feed:
         fields = machine._fields
         tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
         if VERSION in fields.changes:
-            names = [field_of(fields, name) for name in fields.forms if name != VERSION]
-            whole.values = {one: getattr(machine, one) for one in names if hasattr(machine, one)}
+            names = [name for name in fields.forms if fields.before(name) is not None]
+            attributes = [field_of(fields, name) for name in names if name != VERSION]
+            whole.values = {name: getattr(machine, name) for name in attributes}
             whole.values.update((field_of(view, ""), view.copy()) for view in tables)
         else:
             whole.parts = [self._freeze(view) for view in (fields, *tables)]

@@ -1,16 +1,17 @@
 """Keeps commands from holding state in a machine's ordinary attributes, which are not replicated.
 
-- A class attribute without an annotation that a method assigns, like `issued = 0`, is a field.
+- A class attribute without an annotation, like `issued = 0`, is a field if its value is immutable
+  and can be stored. A stored value always wins over the one in the class.
 - Any other attribute that a command sets lasts for that command, as do the caches of its methods.
 """
 
 from __future__ import annotations
 
-import dis
 import functools
 import inspect
-from collections.abc import Iterator
-from types import CodeType, FunctionType
+from collections.abc import Hashable
+from enum import Enum
+from types import FunctionType
 from typing import Any, Final
 
 from pyraft_fast._loggers import get_logger
@@ -47,37 +48,35 @@ class ImplicitField:
         return type(value) is self.form.kind or (type(value), self.form.kind) == (int, float)
 
 
-def implicit_fields(kind: type, annotated: set[str]) -> dict[str, ImplicitField]:
-    """The class attributes without an annotation that methods assign, if they can be stored."""
-    found = {}
-    for name in sorted({*_assigned_names(kind)} - annotated):
-        default = inspect.getattr_static(kind, name, MISSING)
-        default = default.default if isinstance(default, ImplicitField) else default
-        if default is MISSING or hasattr(default, "__get__"):
+def implicit_fields(kind: type, taken: set[str]) -> dict[str, ImplicitField]:
+    """The class attributes that can be stored, except those with a name in `taken`."""
+    fields = {}
+    for name in dir(kind):
+        if name in taken or name.startswith("__"):
             continue
-        hint = int | float | str | bool | None if default is None else type(default)
-        try:
-            form = ValueType(hint, name)
-        except ConfigError:
-            continue
-        if form.is_frozen:
-            found[name] = ImplicitField(name, default, form)
-    return found
+        default = inspect.getattr_static(kind, name)
+        if isinstance(default, ImplicitField):
+            default = default.default
+        form = _type_of(name, default)
+        if form is not None:
+            fields[name] = ImplicitField(name, default, form)
+    return fields
 
 
-def _assigned_names(kind: type) -> Iterator[str]:
-    for cls in kind.__mro__:
-        for name, value in vars(cls).items():
-            function = getattr(value, "method", None) or getattr(value, "fset", None) or value
-            if name != "__init__" and inspect.isfunction(function):
-                yield from _assigned_in(getattr(inspect.unwrap(function), "__code__", None))
-
-
-def _assigned_in(code: object) -> Iterator[str]:
-    if isinstance(code, CodeType):
-        yield from (op.argval for op in dis.get_instructions(code) if op.opname == "STORE_ATTR")
-        for inner in code.co_consts:
-            yield from _assigned_in(inner)
+def _type_of(name: str, default: object) -> ValueType | None:
+    """The type of a field that begins with this value, or None if it cannot be one."""
+    if default is None:
+        return ValueType(int | float | str | bool | None, name)
+    is_compared_by_identity = type(default).__eq__ is object.__eq__  # a method, logger or lock
+    if is_compared_by_identity and not isinstance(default, Enum):
+        return None
+    if hasattr(type(default), "__get__") or not isinstance(default, Hashable):
+        return None
+    try:
+        form = ValueType(type(default), name)
+    except ConfigError:
+        return None
+    return form if form.is_frozen else None
 
 
 def assign_attribute(machine: Any, name: str, value: Any) -> None:
@@ -157,8 +156,9 @@ def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> N
         if type(value) is ImplicitField:
             del bindings[at]
             logger.warning(
-                "%s sets %s through the class, which is not replicated; if it is state, write "
-                "self.%s = ...", command, name, name,
+                "%s or earlier code sets %s through the class, which is not replicated; if it is "
+                "state, write self.%s = ..., and otherwise annotate it with ClassVar",
+                command, name, name,
             )  # fmt: skip
             continue
         rebound = name

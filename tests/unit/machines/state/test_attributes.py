@@ -32,6 +32,35 @@ def test_an_attribute_without_an_annotation_is_replicated() -> None:
     assert (Tickets.issued, Tickets.last) == (0, None)
 
 
+def test_a_stored_attribute_wins_in_a_release_that_only_reads_it() -> None:
+    class Closed(Machine, name="tickets"):
+        issued = 0
+
+        @read
+        def total(self) -> int:
+            return self.issued
+
+    run = Bench(Tickets)
+    run.command("tickets.next", "a")
+    assert Bench(Closed, before=run).command("tickets.total") == 1
+
+
+@pytest.mark.parametrize("name", ["issued", "_issued"])
+def test_an_attribute_is_stored_whichever_code_assigns_it(name: str) -> None:
+    kind = machine({}, {name: 0})
+    run = Bench(kind)
+    run(lambda m: setattr(m, name, 7))
+    assert Bench(kind, before=run)(lambda m: getattr(m, name)) == 7
+
+
+def test_a_constant_follows_the_code_and_may_have_any_type() -> None:
+    run = Bench(machine({}, {"FEE": 3}))
+    run(lambda m: m.FEE)
+    constants = {"FEE": 4, "LOCK": threading.Lock(), "DAYS": range(7), "SIZES": ("s", object())}
+    later = Bench(machine({}, constants), before=run)
+    assert later(lambda m: {name: getattr(m, name) for name in constants}) == constants
+
+
 def test_an_attribute_that_cannot_be_replicated_is_refused_unless_it_is_private() -> None:
     run = Bench(Tickets)
     with pytest.raises(CommandError, match="annotate it in the class, as in last: datetime"):
