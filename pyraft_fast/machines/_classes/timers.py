@@ -398,7 +398,7 @@ def commands_in(table: StoredDict, skipped: Container[str] = ()) -> Counter[str]
 def _distinct(index: Index[Timer], field: str) -> Iterator[str]:
     """The values of an index's first field."""
     low = ""
-    while found := index.values(low, limit=1):
+    while found := index.values(low=low, limit=1):
         yield getattr(found[0], field)
         low = getattr(found[0], field) + "\0"
 

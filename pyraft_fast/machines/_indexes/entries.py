@@ -8,7 +8,10 @@ from collections.abc import Iterator
 from datetime import date, time, timedelta
 from decimal import Decimal
 from functools import partial
-from typing import Any, Final
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
+from itertools import takewhile
+from numbers import Number
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import inspect as kinds
@@ -32,6 +35,8 @@ TOP: Final = b"\xff"  # after a prefix, greater than all entries that have it
 NONE: Final = sort_key(None)
 NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
 ORDERED: Final = frozenset({str, int, bool, bytes, date, timedelta, type(None)})  # as they are
+# As text, "10" comes before "9".
+NUMERALS: Final = (Number, IPv4Address, IPv4Network, IPv6Address, IPv6Network)
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
 EXAMPLES: Final[dict[type, Any]] = {
     **dict.fromkeys((int, bool, kinds.DecimalType, kinds.UUIDType), 0),
@@ -59,6 +64,10 @@ class Column:
             )
         self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, Foreign)), None)
         is_number = self._foreign is not None and _is_integer(self._foreign)
+        self.is_sorted_as_text = self._foreign is not None and not is_number
+        # A value that such a field cannot read, like a newer member, equals none that it can.
+        is_top_level = len(self.path) <= 1 and self.split is None and not self.has_property
+        self.is_label = is_top_level and all(_is_label(leaf) for leaf, _ in leaves)
         self.example = 0 if is_number else EXAMPLES.get(kind, "")  # of a comparable value
         self.kept = ORDERED if self._foreign is None else frozenset()  # need no conversion
         # Gives a value in a type that has a sort key, or None if it has no place in the order.
@@ -80,6 +89,13 @@ class Column:
                 if inner is not None:
                     yield from self._leaves(inner, at + 1, split)
 
+    def misorders(self, bound: object) -> bool:
+        """Whether the field has numbers or addresses, which their text puts in the wrong order."""
+        if self._foreign is None or not self.is_sorted_as_text:
+            return False
+        cls = self._foreign.cls
+        return isinstance(bound, NUMERALS) or (isinstance(cls, type) and issubclass(cls, NUMERALS))
+
     def _comparable(self, value: Any) -> Any:
         if self._foreign is None or value is None:
             return None
@@ -87,6 +103,29 @@ class Column:
             return int(value)
         data = self._foreign.lower(value, ANSWER)  # pydantic's types are ordered by their text
         return data if type(data) is str else msgspec.json.encode(data).decode()
+
+
+def _is_label(codec: Codec) -> bool:
+    if not isinstance(codec, Scalar) or isinstance(codec, Foreign):
+        return False
+    labels = kinds.EnumType, kinds.LiteralType, kinds.StrType, kinds.NoneType
+    return all(isinstance(info, labels) for info in codec.infos)
+
+
+def fields_of_bound(bound: Any) -> tuple[Any, ...]:
+    """The values that a bound gives, up to its first None."""
+    fields = bound if isinstance(bound, tuple) else (bound,)
+    return tuple(takewhile(lambda field: field is not None, fields))
+
+
+def count_equal(low: Any, high: Any) -> int:
+    """For how many leading fields two bounds allow only one value."""
+    count = 0
+    for first, last in zip(fields_of_bound(low), fields_of_bound(high), strict=False):
+        if first != last:
+            break
+        count += 1
+    return count
 
 
 def _is_integer(codec: Foreign) -> bool:
@@ -136,6 +175,14 @@ def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
     return part
 
 
+class Gap(NamedTuple):
+    """What is known of the place of an item that this release cannot read in full."""
+
+    prefix: bytes  # the sort keys of the fields before the first unknown one
+    known_fields: int
+    is_label: bool  # see `Column`; of the field that follows those
+
+
 class Layout:
     """The fields of one index over values of one type. Raises TypeError."""
 
@@ -152,6 +199,7 @@ class Layout:
             for column in self.columns
         ]
         self.prefixes = partial(prefixes, self.steps, self.list_path)
+        self.has_text_order = any(column.is_sorted_as_text for column in self.columns)
         self.title = " and ".join(fields) or "value"
 
     def fields_in(self, entry: bytes, value: Any) -> list[Any]:
@@ -182,6 +230,24 @@ class Layout:
                 return None
             prefix += key
         return prefix
+
+    def gap_of(self, part: Any) -> Gap | None:
+        """Where an item belongs, if its indexed `part` has `...` for a field of this index."""
+        if type(part) is not dict:
+            return Gap(b"", 0, is_label=False)
+        unknown = [
+            column
+            for column in self.columns
+            if column.has_property or part.get(column.path[0], ...) is ...
+        ]
+        if not unknown:
+            return None
+        keys = []
+        for column in self.columns:
+            if column is unknown[0] or column.split is not None:
+                break
+            keys.append(sort_key(column.comparable(follow(part, column.path))))
+        return Gap(b"".join(keys), len(keys), self.columns[len(keys)].is_label)
 
     def place(self, fields: list[Any]) -> bytes:
         """The sort keys of a cursor's fields. Raises ValueError or TypeError."""

@@ -6,16 +6,31 @@ import heapq
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import wraps
 from itertools import islice, pairwise
-from typing import Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar
 
+from pyraft_fast._commands.state.rules import EXACT_QUERIES
+from pyraft_fast._legacy.machines.replays import is_replayed_below
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import name_in
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._indexes.entries import TOP, Layout, read_cursor, write_cursor
+from pyraft_fast.machines._indexes.entries import (
+    TOP,
+    Layout,
+    count_equal,
+    fields_of_bound,
+    read_cursor,
+    write_cursor,
+)
 from pyraft_fast.machines._indexes.indexer import Entries, Indexer
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
 
+logger = get_logger(__name__)
+
+P = ParamSpec("P")
+R = TypeVar("R")
 V = TypeVar("V")
 Where = Callable[[V], object] | None
 SCAN_ITEMS_MAX: Final = 1000  # that one page passes to `where`, unless its limit is higher
@@ -30,6 +45,19 @@ class Page(Generic[V]):
     next: str | None
 
 
+def _warning_of_lone_bound(query: Callable[P, R]) -> Callable[P, R]:
+    """Warn about `by_author.keys(7)`, which reads like a lookup and means "from 7 on"."""
+
+    @wraps(query)
+    def checked(*args: P.args, **kwargs: P.kwargs) -> R:
+        if len(args) == 2 and args[1] is not None and "high" not in kwargs:
+            index: Any = args[0]
+            index._order.warn_lone_bound(query.__name__)
+        return query(*args, **kwargs)
+
+    return checked
+
+
 class Index(Generic[V]):
     """The items of a table in the order of some of their fields.
 
@@ -41,8 +69,9 @@ class Index(Generic[V]):
     A subscript selects the items whose first fields equal it, and is an index over the other
     fields: `by_state["acme", State.OPEN].count()`. Only a subscript finds items with a None.
 
-    Bounds are inclusive, and None means no bound. With several fields, a bound is a value of the
-    first field or a tuple for the first few. Equal items are in the order of their keys.
+    `low=` and `high=` select a range. They are inclusive, and None means no bound. With several
+    fields, a bound is a value of the first field or a tuple for the first few. Equal items are in
+    the order of their keys.
 
     With `unique`, a write that leaves two items with the same fields raises `Duplicate`.
     """
@@ -61,17 +90,30 @@ class Index(Generic[V]):
 
     def __getitem__(self, fields: Any) -> Index[V]:
         """The items whose first fields are equal to these, which may be None."""
-        selected: Index[V] = Index(self.table, *self.fields, unique=self.unique)
-        selected._order = self._order
-        selected._equal = self._equal + (fields if isinstance(fields, tuple) else (fields,))
-        if len(selected._equal) > (len(self.fields) or 1):
+        equal = self._equal + (fields if isinstance(fields, tuple) else (fields,))
+        if len(equal) > (len(self.fields) or 1):
             raise TypeError(f"{self._order.entries.name} has fewer fields than this subscript")
+        selected: Index[V] = Index.__new__(Index)
+        vars(selected).update(vars(self), _equal=equal)
         return selected
+
+    if not TYPE_CHECKING:  # type checkers would accept any attribute
+
+        def __setattr__(self, name: str, value: Any) -> None:
+            """Refuse `by_email[email].name = name`, which would change no item."""
+            if self._equal and not self._order.is_replayed:
+                index = self._order.entries.name
+                raise AttributeError(
+                    f"{index}[...] is a selection, not an item: set {name} on {index}[...].get(), "
+                    f"or on each of {index}[...].values()"
+                )
+            super().__setattr__(name, value)
 
     def __bool__(self) -> bool:
         """Whether a subscript has selected any item."""
         return not self._equal or bool(self.keys(limit=1))
 
+    @_warning_of_lone_bound
     def values(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[V]:
@@ -79,6 +121,7 @@ class Index(Generic[V]):
         query = self._query(low, high)
         return [*map(query.fetch, query.names(reverse, limit))]
 
+    @_warning_of_lone_bound
     def keys(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[Any]:
@@ -86,6 +129,7 @@ class Index(Generic[V]):
         query = self._query(low, high)
         return [*map(query.table.key_of, query.names(reverse, limit))]
 
+    @_warning_of_lone_bound
     def items(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[tuple[Any, V]]:
@@ -93,15 +137,30 @@ class Index(Generic[V]):
         query = self._query(low, high)
         return [*map(query.item, query.names(reverse, limit))]
 
+    @_warning_of_lone_bound
     def count(self, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
         return self._query(low, high).count()
 
     def get(self, value: Any = ...) -> V | None:
-        """The first item that has this value, or None. A subscript's `get` needs no value."""
-        bound = None if value is ... else value
-        return None if value is None else next(iter(self.values(bound, bound, limit=1)), None)
+        """The first item that has this value, or None. A subscript's `get` needs no value.
 
+        None matches no item, not even inside a tuple.
+        """
+        if value is None:
+            return None
+        if isinstance(value, tuple) and not self._order.is_replayed:
+            fields_left = (len(self.fields) or 1) - len(self._equal)
+            if not 0 < len(value) <= fields_left or any(field is None for field in value):
+                return None
+        bound = None if value is ... else value
+        query = self._query(bound, bound)
+        for name in query.names(reverse=False, limit=1):
+            item: V = query.fetch(name)
+            return item
+        return None
+
+    @_warning_of_lone_bound
     def page(
         self, low: Any = None, high: Any = None, *, after: str | None = None, limit: int = 100,
         reverse: bool = False, where: Where[V] = None,
@@ -115,6 +174,7 @@ class Index(Generic[V]):
         query = self._query(low, high)
         return query.page(query.fetch, after, limit, reverse, where)
 
+    @_warning_of_lone_bound
     def page_items(
         self, low: Any = None, high: Any = None, *, after: str | None = None, limit: int = 100,
         reverse: bool = False, where: Where[V] = None,
@@ -154,6 +214,47 @@ class Order:
         self.indexer = known[0] if known else Indexer(table)
         self.entries = Entries(Layout(table.form, fields), unique, name)
         self.indexer.add(self.entries)
+        self._warnings: set[tuple[str, str]] = set()  # with their commands
+
+    @property
+    def is_replayed(self) -> bool:
+        """Whether the running write must act as it did in an earlier release."""
+        return is_replayed_below(self.indexer.table.transaction, EXACT_QUERIES)
+
+    def _warn(self, text: str) -> None:
+        command = self.indexer.table.transaction.command
+        if (command, text) not in self._warnings:
+            self._warnings.add((command, text))
+            logger.warning("%s %s", command, text)
+
+    def warn_lone_bound(self, method: str) -> None:
+        """Log, once for each command, that a query with one positional value is a range."""
+        name = self.entries.name
+        self._warn(
+            f"calls {name}.{method}(value), which also selects all greater values. For that value "
+            f"alone, write {name}[value].{method}(); for the range, {name}.{method}(low=value)"
+        )
+
+    def check_range(self, low: Any, high: Any, selected_fields: int) -> None:
+        """Raise TypeError for a range of numbers or addresses that are sorted by their text.
+
+        Other such types only get a warning, since the text of a path may be just what is meant.
+        """
+        equal_fields = count_equal(low, high)
+        columns = self.entries.layout.columns[selected_fields + equal_fields :]
+        for bound in (low, high):
+            for column, value in zip(columns, fields_of_bound(bound)[equal_fields:], strict=False):
+                if not column.is_sorted_as_text:
+                    continue
+                problem = (
+                    f"{self.entries.name} sorts {'.'.join(column.path) or 'its values'} as text, "
+                    "in which 10 comes before 9. Index a property of a record that returns an int, "
+                    "a float or a str in the order that you need"
+                )
+                if column.misorders(value) and not self.is_replayed:
+                    raise TypeError(f"this range would miss items, because {problem}")
+                if not isinstance(value, str):
+                    self._warn(f"asks for a range, but {problem}")
 
     def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
         """The names within the bounds. This and the next four methods date from release 0.3."""
@@ -196,6 +297,8 @@ class Query:
         indexer.prepare(order)
         self.fetch: Callable[[str], Any] = table.fetch
         self._has_none = bool(equal)
+        if order.layout.has_text_order:
+            index.check_range(low, high, len(equal))
         first = order.layout.bound(equal, low)
         last = first if high is low else order.layout.bound(equal, high)
         if first is None or last is None:
@@ -206,6 +309,8 @@ class Query:
         if last.startswith(first):  # None sorts first, but "due until noon" does not mean "never"
             first = last[: len(first) + 1]
         self._first, self._end = first, last + TOP
+        if order.gaps:
+            indexer.check_gaps(order, self._first, self._end, len(equal) + count_equal(low, high))
         self._touched = {*table.held, *table.changes}
         self._own: list[bytes] = []
         assignments = table.transaction.assignments

@@ -10,10 +10,12 @@ from typing import Any, Final
 import msgspec
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._commands.state.rules import EXACT_QUERIES
+from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
 from pyraft_fast.errors import CommandError, Duplicate
-from pyraft_fast.machines._indexes.entries import TOP, Column, Layout, projection
+from pyraft_fast.machines._indexes.entries import TOP, Gap, Layout, projection
 from pyraft_fast.machines._indexes.properties import evaluated
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import View
@@ -35,6 +37,7 @@ class Entries:
         self.layout = layout
         self.is_unique = is_unique
         self.sorted = SortedEntries()
+        self.gaps: dict[str, Gap] = {}  # by name: the unreadable items that it lacks
 
     def extend(self, entries: list[bytes]) -> None:
         """Add entries, as release 0.5 allowed."""
@@ -72,12 +75,10 @@ class Indexer(View):
         # The fields that could differ the next time: generated defaults, and properties.
         self._kept: dict[str, Any] = {}
         self._incomplete: set[str] = set()  # the items that lack such a default
-        self._unreadable: set[str] = set()  # the items that this release cannot read in full
-        self._failed_fields: set[str] = set()  # the indexed fields that it could not read in those
         self._parts: dict[str, Codec] = {}  # each reads one indexed field of a record
         self._paths: list[tuple[str, ...]] = []  # of all indexed fields, if one is a property
         self._failures: list[str] = []  # of the properties that were evaluated last
-        self._has_failed = False  # the item that was read last is such a one
+        self._has_failed = False  # the item that was read last is unreadable
         self._has_warned = False
 
     def add(self, order: Entries) -> None:
@@ -98,9 +99,8 @@ class Indexer(View):
 
     def _clear(self) -> None:
         for order in self.orders:
-            order.sorted = SortedEntries()
-        self._indexed, self._kept, self._incomplete, self._unreadable = {}, {}, set(), set()
-        self._failed_fields = set()
+            order.sorted, order.gaps = SortedEntries(), {}
+        self._indexed, self._kept, self._incomplete = {}, {}, set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
         """A sample sort: the pages of a sample are the buckets, and each is sorted by itself."""
@@ -158,7 +158,6 @@ class Indexer(View):
                 fields |= part.lift(decode(stored), self._notes)
             except (Exception, SystemExit):
                 fields[name] = ...
-                self._failed_fields.add(name)
         return fields or ...
 
     def _read_all(self, stored: Any, notes: Purpose) -> Any:
@@ -188,14 +187,15 @@ class Indexer(View):
                 before = self._fields(name, old)
                 self._kept.pop(name, None)
                 self._incomplete.discard(name)
-                self._unreadable.discard(name)
+                for order in self.orders:
+                    order.gaps.pop(name, None)
                 del indexed[name]
             if new is not None:
                 after, indexed[name] = self._fields(name, new), new
                 if notes.lacks_generated:
                     self._incomplete.add(name)
                 if self._has_failed:
-                    self._unreadable.add(name)
+                    self._note_gaps(name, after)
                 if notes.lacks_generated or self._paths:
                     self._kept[name] = after
                 if self._failures and not self._has_warned:
@@ -208,20 +208,38 @@ class Indexer(View):
             for order in self.orders:
                 order.sorted.replace(order.layout.steps, order.layout.list_path, before, after, end)
 
+    def _note_gaps(self, name: str, part: Any) -> None:
+        for order in self.orders:
+            gap = order.layout.gap_of(part)
+            if gap is not None:
+                order.gaps[name] = gap
+
     def prepare(self, order: Entries) -> None:
         """Make an index usable for the running command. Raises TryAgain."""
         table = self.table
         self._complete()
-        if self._unreadable and any(map(self._lacks_items, order.layout.columns)):
-            for name in self._unreadable:
-                table.fetch(name)  # raises, unless the command has replaced the item
+        if order.gaps and is_replayed_below(table.transaction, EXACT_QUERIES):
+            has_property = any(column.has_property for column in order.layout.columns)
+            if has_property or table.transaction.level >= LEVEL_MIN:
+                for name in order.gaps:
+                    table.fetch(name)
         is_open = self._incomplete and table.is_incomplete and table.value_codec.has_generated
         if is_open and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
 
-    def _lacks_items(self, column: Column) -> bool:
-        has_failed = not self._parts or column.path[0] in self._failed_fields
-        return column.has_property or (has_failed and self.table.transaction.level >= LEVEL_MIN)
+    def check_gaps(self, order: Entries, first: bytes, end: bytes, equal_fields: int) -> None:
+        """Raise TryAgain if an unreadable item may lie between two entries.
+
+        So Ann's meeting with an unreadable time fails `by_owner["ann"]`, but not `by_owner["bob"]`.
+        The query allows only one value for each of its first `equal_fields`.
+        """
+        if is_replayed_below(self.table.transaction, EXACT_QUERIES):
+            return  # `prepare` has decided for the whole index
+        for name, gap in order.gaps.items():
+            if gap.is_label and gap.known_fields < equal_fields:
+                continue
+            if first < gap.prefix + TOP and gap.prefix < end:
+                self.table.fetch(name)  # raises, unless the command has replaced the item
 
     def check(self) -> None:
         for name, stored in self.table.changes.items() if self._paths else ():
@@ -254,6 +272,8 @@ class Indexer(View):
             kept = [name for name in stayed if prefix + self.end_of(name) in order.sorted]
             if kept == names:  # items that were equal before the index existed can still be edited
                 continue
+            if order.gaps:
+                self.check_gaps(order, prefix, prefix + TOP, len(order.layout.columns))
             others = map(name_in, order.between(prefix, prefix + TOP))
             unchanged = (n for n in others if n not in changes and table.was_there(n))
             owner = next(unchanged, (kept or names)[0] if names[1:] else None)

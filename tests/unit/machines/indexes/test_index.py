@@ -240,9 +240,12 @@ def test_pages_hold_each_item_once_among_equal_values(
     values = dict(zip("abcdefg", [low] * 4 + [high] * 3, strict=True))
     run(lambda m: m.t.update({key: model(value=one) for key, one in values.items()}))
     seen, page = [], Page([], "")
+    bound = None if isinstance(low, IPv4Address) else low  # addresses have no ranges
     while page.next is not None:
         page = run(
-            lambda m, at=page.next: m.order.page_items(low, after=at, limit=2, reverse=reverse)
+            lambda m, at=page.next: m.order.page_items(
+                low=bound, after=at, limit=2, reverse=reverse
+            )
         )
         seen += [key for key, _ in page.items]
         run(lambda m, key=seen[-1]: m.t.pop(key))  # the cursor's own item is gone

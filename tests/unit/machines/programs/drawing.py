@@ -6,6 +6,7 @@ import random
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import takewhile
 
 from tests.unit.machines.programs import kinds, statements
 from tests.unit.machines.programs.kinds import NONE, SORTABLE, Kind, collection, union, value
@@ -68,6 +69,7 @@ class Drawing:
 
     def _bound(self) -> str:
         rng, fields = self._rng, [*self._indexes[self._index].values()][self._equal :]
+        fields = [*takewhile(lambda kind: kind.form != "address", fields)]  # those have no ranges
         parts = [value(rng, kind, is_key=True) for kind in fields[: rng.randint(0, len(fields))]]
         if len(parts) > 1 and rng.random() < 0.1:
             parts[-1] = "None"

@@ -140,7 +140,9 @@ class PlainIndex:
         return len(self.keys(*bounds))
 
     def get(self, *value: Any) -> Any:
-        return None if value == (None,) else next(iter(self.values(*value, *value)), None)
+        if value and () in ranks(*value):  # None matches no item
+            return None
+        return next(iter(self.values(*value, *value)), None)
 
     def page_items(self, *bounds: Any, limit: int, reverse: bool, where: Any = None) -> Page[Any]:
         """Everything on one page."""

@@ -107,7 +107,7 @@ m.rows.set(I, R, keep_expiry=Y)
 QUERIES: Final = """
 out = X.keys(), X.count()
 out = X.keys(B, B, reverse=Y), X.count(B, B)
-out = X.items(B, limit=1 + N, reverse=Y)
+out = X.items(low=B, limit=1 + N, reverse=Y)
 out = X.get(B)
 out = pages(X, B, None, limit=1 + N, reverse=Y)
 out = pages(X, limit=1 + N, reverse=Y, where=lambda row: (f1_of(row) is None) == Y)

@@ -150,7 +150,7 @@ def test_using_an_index_in_migrate_counts_as_walking_the_table() -> None:
         (Hold, Hold(False), lambda old: Hold(True), None),
         (Owned, Owned(), lambda old: old, None),
         (list[int], [1], lambda old: [2], None),
-        (str, "held", lambda old: old + "!", 9),
+        (str, "held", lambda old: old + "!", None),
         (float, 1.0, lambda old: old - 1, 9),
         (list[int], [1], lambda old: old.__iadd__([2]), 9),
         (set[int], {1}, lambda old: old.__ior__({2}), 9),

@@ -1,0 +1,119 @@
+"""A query means what it seems to, or says that it does not."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, make_dataclass
+from ipaddress import IPv4Address
+from pathlib import PurePosixPath
+from typing import Any, Literal
+
+import pytest
+
+from pyraft_fast import Index
+from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast.errors import TryAgain
+from tests.unit.machines.bench import Bench, machine
+
+
+@dataclass
+class User:
+    tenant: str
+    token: str | None
+
+
+@dataclass
+class Host:
+    address: IPv4Address
+
+    @property
+    def number(self) -> int:
+        return int(self.address)
+
+
+def filled(values: list[Any], level: int = LEVEL, **indexes: Index[Any]) -> Bench:
+    run = Bench(machine({"t": dict[int, type(values[0])]}, indexes), level=level)
+    run(lambda m: m.t.update(enumerate(values)))
+    return run
+
+
+def users(level: int = LEVEL) -> Bench:
+    rows = [User("shop", "abc"), User("shop", None), User("zoo", "x")]
+    return filled(rows, level, by=Index("t", "tenant", "token"))
+
+
+@pytest.mark.parametrize("value", [("shop", None), (None, "abc"), (), ("shop", "abc", "more")])
+def test_get_never_returns_an_item_with_another_value(value):
+    run = users()
+    assert run(lambda m: m.by.get(value)) is None
+    assert run(lambda m: m.by.get(("shop", "abc"))) == User("shop", "abc")
+
+
+def test_an_old_entry_finds_what_it_found_then():
+    assert users(level=4)(lambda m: m.by.get(("shop", None))) == User("shop", "abc")
+
+
+@pytest.mark.parametrize("method", ["values", "keys", "items", "count", "page", "page_items"])
+def test_a_lone_positional_bound_stays_a_range_and_warns_once(method, caplog):
+    def ask(*args, **kwargs):
+        return run(lambda m: getattr(m.by, method)(*args, **kwargs))
+
+    run = users()
+    wanted = ask(low="shop")
+    assert ask("shop", None) == ask("shop", high="zoo") == wanted and not caplog.text
+    assert ask("shop") == ask("shop") == wanted
+    (warning,) = caplog.messages
+    assert f"by[value].{method}()" in warning and f"by.{method}(low=value)" in warning
+
+
+def test_assigning_to_a_selection_is_an_error():
+    run = users()
+    with pytest.raises(AttributeError, match=r"set token on by\[...\].get\(\)"):
+        run(lambda m: setattr(m.by["zoo"], "token", "y"))
+    run(lambda m: setattr(m.by["zoo"].get(), "token", "y"))
+    assert run(lambda m: m.t[2].token) == "y"
+
+
+def test_a_range_of_addresses_is_refused_and_its_advice_works():
+    hosts = [Host(IPv4Address(f"192.0.2.{last}")) for last in range(12)]
+    run = filled(hosts, by=Index("t", "address"), by_number=Index("t", "number"))
+    low, high = hosts[2].address, hosts[11].address
+    for bounds in ({"low": low}, {"high": high}, {"low": low, "high": high}):
+        with pytest.raises(TypeError, match="Index a property"):
+            run(lambda m, bounds=bounds: m.by.count(**bounds))
+    assert run(lambda m: (m.by[low].keys(), m.by.get(low), m.by.count())) == ([2], hosts[2], 12)
+    assert run(lambda m: m.by_number.count(low=int(low), high=int(high))) == 10
+
+
+def test_a_range_of_paths_goes_by_their_text_and_says_so(caplog):
+    run = filled([*map(PurePosixPath, "abc")], by=Index("t"))
+    assert run(lambda m: m.by.keys(low=PurePosixPath("b"))) == [1, 2]
+    assert "sorts its values as text" in caplog.text
+
+
+def with_unreadable(kind: Any, good: Any, bad: Any, index: Index[Any]) -> tuple[Bench, Any]:
+    """A table in which Bob's `slot` does not fit the class, and that class."""
+    wide, narrow = (make_dataclass("Row", [("owner", str), ("slot", of)]) for of in (Any, kind))
+    before = filled([wide("ann", good), wide("bob", bad), wide("cy", good)])
+    return Bench(machine({"t": dict[int, narrow]}, {"by": index}), before=before), narrow
+
+
+def test_an_unreadable_item_fails_only_the_queries_that_might_include_it():
+    run, row = with_unreadable(int, 9, "noon", Index("t", "owner", "slot", unique=True))
+    assert run(lambda m: [m.by["ann"].keys(), m.by.keys(low="c")]) == [[0], [2]]
+    run(lambda m: m.t.update({3: row("ann", 10)}))
+    for command in (
+        lambda m: m.by["bob"].count(),
+        lambda m: m.by.keys(high="c"),
+        lambda m: m.t.update({4: row("bob", 12)}),
+    ):
+        with pytest.raises(TryAgain, match=r"m.t\['1'\]"):
+            run(command)
+    run(lambda m: m.t.update({1: row("bob", 12)}))
+    assert run(lambda m: m.by.count()) == 4
+
+
+def test_an_item_with_an_unknown_label_is_not_among_those_with_a_known_one():
+    run, _ = with_unreadable(Literal["am", "pm"], "am", "night", Index("t", "slot", "owner"))
+    assert run(lambda m: (m.by["am"].keys(), m.by.get("pm"))) == ([0, 2], None)
+    with pytest.raises(TryAgain):
+        run(lambda m: m.by.keys(low="am"))
