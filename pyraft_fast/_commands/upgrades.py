@@ -84,6 +84,10 @@ class MachineVersions:
         """Other differences between the stored state and the program, for the node's log."""
         return []
 
+    def questions(self) -> list[str]:
+        """What the program leaves open about the fields that it removes and adds."""
+        return []
+
     def standing(self) -> dict[str, str]:
         """Texts for INFO: `migrations` in progress, `migrations_failed`, and two more.
 

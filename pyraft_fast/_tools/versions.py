@@ -32,8 +32,9 @@ EPILOG: Final = """\
   pyraft-fast versions 10.0.0.1:5010 --program shop.py
   pyraft-fast versions 10.0.0.1:5010 --program app:node
 
-exit status: 0 nothing is in the way; 1 the program would be refused, its timers would fail, or
-the cluster did not answer; 2 invalid flags, or a program that does not start.
+exit status: 0 nothing is in the way; 1 the program would be refused, it may have renamed or moved a
+field, its timers would fail, or the cluster did not answer; 2 invalid flags, or a program that does
+not start.
 """
 
 

@@ -318,9 +318,13 @@ class Versions:
                     )
 
     def _warn_conflicts(self) -> None:
-        """A node that replays its log meets the schemas of releases that are long gone."""
-        for conflict in self.machines.conflicts() if self.is_current else ():
+        """Log what does not fit the data. A replay meets the schemas of releases long gone."""
+        if not self.is_current:
+            return
+        for conflict in self.machines.conflicts():
             self._warn(f"{conflict}. Its commands are refused")
+        for question in self.machines.questions():
+            self._warn(question)
 
     def _warn(self, text: str) -> None:
         if text not in self._warned:

@@ -12,6 +12,7 @@ from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.value_type import noting
+from pyraft_fast.machines._versions import advice
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.registry import Registry
@@ -28,11 +29,12 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         store.agree(store.agreement._replace(level=level))
     for name in sorted(store.databases.enter(MACHINES).data.keys() - machines.lineages.keys()):
         changes.append(f"{name} is not in this program; its data stay")
+    questions = machines.questions()  # before the catalog records this program
     for lineage in machines.in_order():
         if not lineage.entry.version and not lineage.version:
             changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
         removals, notes = _evolution(lineage)
-        notes += [*lineage.misread_calls(), *_unfilled(lineage)]
+        notes += [*advice.misread_calls(lineage), *_unfilled(lineage)]
         generated = (
             f"{lineage.name} has a new field with a generated default, so reads of old items get "
             "TRYAGAIN until all have it. If they may share one value, use `Stored(missing=...)`"
@@ -43,7 +45,7 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
                 if words[3] == "switched":
                     store.agree(store.agreement._replace(level=level))
                     changes += _migration(lineage)
-                    notes += (lineage.next or lineage.newest).unconverted()
+                    notes += advice.unconverted(lineage.next or lineage.newest)
                 elif words[3] == "fill" and not (is_filling or lineage.next):
                     is_filling = True  # ask once, since the answer may take a pass over all items
                     notes += [generated] if lineage.newest.awaits_defaults() else []
@@ -52,8 +54,10 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
             refused.append(str(error))
         else:
             changes += removals
-            warnings += [*notes, *lineage.stopped_timers(), *_duplicates(lineage)]
+            warnings += [*notes, *advice.stopped_timers(lineage), *_duplicates(lineage)]
             warnings += _unreadable(lineage)
+    if not refused:  # a refusal has the more exact advice
+        refused = questions
     return {"changes": changes, "warnings": warnings, "refused": refused + machines.misfit_timers()}
 
 

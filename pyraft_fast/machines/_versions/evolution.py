@@ -1,9 +1,9 @@
 """The changes to a stored type that need no migration, and the advice for those that do.
 
 A field may be removed, because its data stay as those of an unknown field. A type may be widened.
-But if `title` vanishes and `subject` appears with the same type, that is probably a rename. If it
-were accepted, every subject would seem empty. With another type, the names must be alike, as
-`price` and `price_cents` are.
+But if `title` vanishes and `subject` appears, the release must say whether that is a rename, or
+every subject would seem empty. It is refused here if `subject` could hold the titles. `renames`
+asks about all other pairs.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from collections.abc import Collection, Mapping
 from itertools import count
 from typing import Final
 
+from pyraft_fast._legacy.machines.names import was_refused
 from pyraft_fast.machines._versions.schema import (
     OPTIONAL,
     TABLE,
@@ -44,6 +45,7 @@ class Evolution:
         self._earlier, self._stated, self._dropped = earlier, stated, dropped
         self.losses: list[str] = []  # why the class cannot use the data, each with its advice
         self.removed: dict[str, Type] = {}  # by path
+        self.added: dict[str, Type] = {}  # the fields of records, unless `Stored` calls them new
         self.notes: list[str] = []  # new values that the earlier release cannot read
 
     def compare_field(self, name: str, old: Type, new: Type) -> None:
@@ -85,7 +87,9 @@ class Evolution:
                 known = len(self.removed)
                 for part, inner in old[name].items():
                     self._compare(where + part, inner, new[name][part])
-                for path in [*self.removed][known:] if name == "set" else ():
+                if name != "set":
+                    continue
+                for path in [*self.removed][known:]:
                     self.losses.append(f"{path} is no longer declared, but tells elements apart")
 
     def _compare_record(self, where: str, old: Type, new: Type) -> None:
@@ -107,54 +111,50 @@ class Evolution:
             elif part in old:
                 self.notes.append(f"{where}{part} is left out, though it had no default")
         for part, inner in came.items():
-            if part not in heirs:
-                self.bring_back(where + part, inner)
-            if part in new and part not in heirs:
+            if part in heirs:
+                continue
+            self.bring_back(where + part, inner)
+            if where + part not in self._earlier and not is_stated_new(_name(part), self._stated):
+                self.added[where + part] = inner
+            if part in new:
                 self.losses.append(
                     f"{where}{part} is declared, but not stored; say what the stored values get, "
                     f"as in `{_line(part, inner, 'missing=...')}`{KEEP}"
                 )
 
     def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type], gone: int) -> str:
-        """Note that one of `gone` fields has vanished. Returns one that `came` and may be the same.
-
-        Among several fields the advice guesses none, since a wrong line would swap their data.
-        """
-        came = {other: new for other, new in came.items() if not self._is_apart(_name(other))}
-        same = [
-            other
-            for other, new in came.items()
-            if self._fits(old, new) or (TABLE in old and _keys(old) == _keys(new))
-        ]
-        unseen = (other for other in came if where + other not in self._earlier)
-        fitting = same or [other for other in unseen if _are_alike(_name(part), _name(other))]
-        fresh = [other for other in fitting if where + other not in self._earlier]
-        if where + part in self._dropped or not fresh:
-            self.removed[where + part] = old  # a rollback goes ahead in spite of any losses
-        if where + part in self._dropped or not fitting:
+        """Note that one of `gone` fields has vanished. Returns one that `came` and may be it."""
+        path = where + part
+        heirs = [] if path in self._dropped else self._heirs(where, part, old, came)
+        unseen = [other for other in heirs if where + other not in self._earlier]
+        if not unseen:
+            self.removed[path] = old  # a rollback goes ahead in spite of any losses
+        if not heirs:
             return ""
-        other, stored = (fresh or fitting)[0], f'name="{_name(part)}"'
-        own = name = self._stated.get(_name(other), _name(other))
-        path = (where + other).removesuffix(_name(other)) + own
-        if own != _name(other) and path in self._earlier:
-            name = self._unused(path)
-        renamed, apart = (_line(own, came[other], one) for one in (stored, f'name="{name}"'))
-        advice = f"declare `{renamed}`; if that is another field"
-        if not same:
+        heir = unseen[0] if unseen else heirs[0]
+        own = self._stated.get(_name(heir), _name(heir))
+        stored = f'name="{_name(part)}"'
+        if not self._could_hold(old, came[heir]):
             advice = f"its new type takes a migration; if {own} is a new field"
-        elif gone > 1 or fitting[1:]:
+        elif gone > 1 or len(heirs) > 1:  # a line for the wrong field would swap their data
             advice = f"give its new name `Stored({stored})`; if {own} is a new field"
-        loss = f"{where}{part} is stored, but no longer declared"
+        else:
+            advice = f"declare `{_line(own, came[heir], stored)}`; if that is another field"
+        own_path = (where + heir).removesuffix(_name(heir)) + own
+        is_taken = own != _name(heir) and own_path in self._earlier
+        apart = _line(own, came[heir], f'name="{self._unused(own_path) if is_taken else own}"')
+        loss = f"{path} is stored, but no longer declared"
         self.losses.append(f"{loss}. {RENAMED}, {advice}, `{apart}`{KEEP}")
-        return other if fresh else ""
+        return heir if unseen else ""
 
-    def _is_apart(self, name: str) -> bool:
-        """Whether `Stored` calls a field new, by giving it its own name or that with a number.
-
-        Any other name may be a mistake, such as the name that it had between two renames.
-        """
-        own = self._stated.get(name)
-        return own is not None and bool(re.fullmatch(rf"{re.escape(own)}\d*", name))
+    def _heirs(self, where: str, part: str, old: Type, came: Mapping[str, Type]) -> list[str]:
+        """The new fields for which a node refuses the removal of `part`."""
+        unstated = [other for other in came if not is_stated_new(_name(other), self._stated)]
+        fitting = [other for other in unstated if self._could_hold(old, came[other])]
+        if fitting:
+            return fitting
+        unseen = [other for other in unstated if where + other not in self._earlier]
+        return [other for other in unseen if was_refused(_name(part), _name(other))]
 
     def _unused(self, path: str) -> str:
         """The field's name with a number, under which no removed field has left data."""
@@ -176,7 +176,9 @@ class Evolution:
                 f"store the new one apart, with `{line}`{KEEP}"
             )
 
-    def _fits(self, old: Type, new: Type) -> bool:
+    def _could_hold(self, old: Type, new: Type) -> bool:
+        if TABLE in old and _keys(old) == _keys(new):
+            return True
         trial = Evolution({}, {}, ())
         trial.compare_field("", old, new)
         return not (trial.losses or trial.removed)
@@ -186,13 +188,18 @@ def _name(path: str) -> str:
     return path.rpartition(".")[2]
 
 
-def _are_alike(name: str, other: str) -> bool:
-    """Whether two names have a word in common, as "tag" and "tags" do, but not "at" or "is"."""
-    ours, theirs = (
-        {word.lower().removesuffix("s") for word in re.findall(r"[A-Za-z][a-z]{2,}", one)}
-        for one in (name, other)
-    )
-    return bool(ours & theirs)
+def is_stated_new(stored_name: str, stated: Mapping[str, str]) -> bool:
+    """Whether `Stored` calls a field new, by giving it its own name or that with a number.
+
+    Any other name may be a mistake, such as the name that it had between two renames.
+    """
+    own = stated.get(stored_name)
+    return own is not None and bool(re.fullmatch(rf"{re.escape(own)}\d*", stored_name))
+
+
+def declaration_apart(path: str, described: Type) -> str:
+    """The line that calls a field new."""
+    return _line(path, described, f'name="{_name(path)}"')
 
 
 def _may_widen_keys(where: str, old: Type, new: Type) -> bool:

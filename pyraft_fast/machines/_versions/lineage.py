@@ -20,7 +20,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.first_defaults import FirstDefaults
-from pyraft_fast.machines._versions.release import Release, is_timers
+from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import (
     REDECLARE,
     TABLE,
@@ -196,12 +196,13 @@ class Lineage:
     def _retyped(self, release: Release) -> set[str]:
         """The empty fields to which a class gives a type that does not include their old one."""
         entry = self._entry
-        if entry.version != release.version or self._is_former(release):
+        if entry.version != release.version or self.is_former(release):
             return set()
         names = entry.schema.keys() & release.schema.keys()
         return {name for name in names if release.losses(name, entry)}
 
-    def _is_former(self, release: Release) -> bool:
+    def is_former(self, release: Release) -> bool:
+        """Whether a class has been in charge before, so that deploying it is a rollback."""
         if any(release.parsed_texts(name, self._entry) for name in release.texts):
             return False
         return catalog.checksum([release.schema, release.labels]) in self._entry.former
@@ -311,23 +312,6 @@ class Lineage:
             return bool(self.transaction.databases.enter(f"{self.name}.{field}").data)
         return field in self._fields
 
-    def stopped_timers(self) -> list[str]:
-        """Warnings about the timers that a rollback has left behind."""
-        return [
-            f"the timers in {self.name}.{field} do not run while no release declares that field; "
-            "those that are overdue by then will run at once"
-            for field, described in self.entry.removed.items()
-            if "." not in field and field not in self.newest.schema and is_timers(described)
-        ]
-
-    def misread_calls(self) -> list[str]:
-        """Warnings about a `since` for a version whose class is missing, and had other numbers."""
-        return [
-            f"{self.name}.{change}, so the other release's callers would get another member. Keep "
-            "the numbers, or take `since` off that command"
-            for change in (self.newest.misread_calls(self.entry) if self.next else ())
-        ]
-
     def examine(self) -> None:
         """Compare the program with the state, and set `conflict`."""
         if self._level != self.transaction.store.level:
@@ -339,7 +323,7 @@ class Lineage:
             return
         found = [f"{name} is still being converted" for name in entry.converting
                  if not (entry.is_computed or name in release.shape.steps)]  # fmt: skip
-        if not self._is_former(release):
+        if not self.is_former(release):
             found += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():
                 found += release.losses(name, entry)

@@ -19,13 +19,12 @@ from pyraft_fast.machines._classes.shape import VERSION, FieldMigration
 from pyraft_fast.machines._classes.timers import Timer, TimerTable, check_finished, commands_in
 from pyraft_fast.machines._state.attributes import bindings_of, refuse_rebound
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
+from pyraft_fast.machines._versions.advice import with_remedy
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted, keeping_names
-from pyraft_fast.machines._versions.evolution import RENAMED
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import (
-    REDECLARE,
     TABLE,
     labels,
     losses,
@@ -258,34 +257,6 @@ class Migration:
                     f"Write drops=[{min(old - new)!r}] instead"
                 )
 
-    def _with_advice(self, name: str, loss: str) -> str:
-        """The refusal for a field whose data the new class cannot read."""
-        attribute = self.release.shape.attribute(name)
-        if name in self.release.schema and RENAMED in loss:  # or 2 minutes would be 2 seconds
-            convert = f"If its unit or meaning has changed, write a @converts({attribute!r})."
-            return loss.replace(RENAMED, f"{convert} {RENAMED}")
-        if "Stored(missing=" in loss:
-            return f"{loss}, or compute it with a @converts({attribute!r})"
-        if "Stored(" in loss or REDECLARE in loss:
-            return loss
-        if name not in self.release.schema:
-            dropping = f"delete all of it with drops=[{name!r}]"
-            return f"{loss}; declare it again, carry it over with @converts, or {dropping}"
-        is_table = name in self.release.tables
-        if is_table != (TABLE in self._schema[name]) or (
-            is_table and loss.startswith(f"{name}.keys()")
-        ):  # a converter changes only values
-            expiry = ". If its items expire, copy that too, with `seconds_left` and `expire`"
-            return (
-                f"{loss}; keep {name} as it was, fill a field with another name from it in "
-                f"`migrate`, and delete the old one with drops=[{name!r}]{expiry * is_table}"
-            )
-        how = f"call self.{attribute}.clear()" if is_table else f"set self.{attribute}"
-        return (
-            f"{loss}; keep the data with a @converts({attribute!r}) that returns the new type. To "
-            f"discard all of {attribute} instead, {how} in `migrate`"
-        )
-
     def run(self, items_max: int, commits: bool = True, is_alone: bool = False) -> None:
         """Rename tables, convert single values and call `migrate`, all or nothing.
 
@@ -378,7 +349,7 @@ class Migration:
                 else:
                     is_replaced = _is_replaced(fields, name)
                 if not is_replaced:
-                    raise CommandError(self._with_advice(name, loss))
+                    raise CommandError(with_remedy(loss, self.release, name, stored))
 
     def _check_timers(self) -> None:
         """Refuse to let a timer's 50 euros arrive at a write that takes cents now."""

@@ -21,12 +21,13 @@ from pyraft_fast._legacy.machines.steps import apply_step, last_conversion_step
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
-from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions import advice, catalog
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, Migration
 from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.renames import open_questions
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
 
 OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
@@ -98,45 +99,17 @@ class Registry(MachineVersions):
     def warnings(self) -> list[str]:
         databases = self._transaction.databases
         unclaimed = databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*OURS}
-        found = [
-            f"this node holds the state of a machine {name!r}, which this program does not have; "
-            f"if its class was renamed, keep the name, as in class New(Machine, name={name!r})"
+        warnings = [
+            advice.unclaimed(name)
             for name in sorted(unclaimed)
             if any(store.data for store in catalog.stores_of(databases, name))
         ]
-        found += [
-            f"{name}.{field} is no longer declared, and its data stay; if no later release needs "
-            f"them, give the class version={lineage.version + 1} and drops=[{field!r}] to delete "
-            f"them, with the present class in earlier=[...] and since={lineage.version} on its "
-            f"commands. Version {lineage.version + 1} must not repeat the converters, `migrate` or "
-            f"`drops` of version {lineage.version}, which have run already"
-            for name, lineage in self.lineages.items()
-            if lineage.version >= lineage.newest.version  # or a migration has yet to deal with it
-            for field in lineage.entry.removed
-            if "." not in field and field not in lineage.newest.schema
-        ]
-        found += [
-            f"{name}.migrate never runs, because its class has version 1; give it a higher one, or "
-            "fill a new machine from the `migrate` of another"
-            for name, lineage in self.lineages.items()
-            if lineage.newest.version == 1 and "migrate" in vars(lineage.newest.shape.kind)
-        ]
-        found += [
-            f"{name} inherits `migrate` through a mixin, so it runs again for version "
-            f"{lineage.newest.version}; if it must not, override it"
-            for name, lineage in self.lineages.items()
-            if lineage.next and lineage.newest.repeats_migrate
-        ]
         for lineage in self.lineages.values():
-            found += lineage.stopped_timers() + lineage.misread_calls()
-        due = [lineage.next for lineage in self.lineages.values() if lineage.next]
-        found += [warning for release in due for warning in release.unconverted()]
-        return found + [
-            f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
-            "assign it in a write or in `migrate`"
-            for name, lineage in self.lineages.items()
-            for field in lineage.overruled_defaults()
-        ]
+            warnings += advice.warnings(lineage)
+        return warnings
+
+    def questions(self) -> list[str]:
+        return open_questions(self._transaction.databases, self.lineages)
 
     def awaited_by(self, lineage: Lineage) -> str:
         """If a machine is new, another whose `migrate` is due and may fill it. Otherwise ""."""

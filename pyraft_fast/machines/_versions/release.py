@@ -133,19 +133,6 @@ class Release:
         """
         return self.has_migrate and not 0 < self._migrate_version <= source
 
-    def unconverted(self) -> list[str]:
-        """Warnings about fields without a converter that hold the same class as a converted one."""
-        forms, steps = self.shape.value_forms, self.shape.steps
-        converted = {cls: one for one in forms if one in steps for cls in forms[one].classes[:1]}
-        return [
-            f"{self.machine.machine_name}.{name} has no converter, but holds {cls.__name__} like "
-            f"{converted[cls]}; if its meaning has changed, write a "
-            f"@converts({self.shape.attribute(name)!r}) too"
-            for name in sorted(forms.keys() - self.migrated)
-            for cls in forms[name].classes
-            if cls in converted
-        ]
-
     @property
     def repeats_migrate(self) -> bool:
         """Whether it runs a general `migrate` that an earlier version has run too."""

@@ -1,0 +1,132 @@
+"""Warnings and advice about a release. Nothing here decides what is stored or refused."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pyraft_fast.machines._versions.evolution import RENAMED
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release, is_timers
+from pyraft_fast.machines._versions.schema import REDECLARE, TABLE, Type
+
+
+def unclaimed(machine: str) -> str:
+    """The warning about a stored machine that the program lacks."""
+    return (
+        f"this node holds the state of a machine {machine!r}, which this program does not have; "
+        f"if its class was renamed, keep the name, as in class New(Machine, name={machine!r})"
+    )
+
+
+def warnings(lineage: Lineage) -> Iterator[str]:
+    """The differences between a machine's state and its classes that a node should log."""
+    name, newest = lineage.name, lineage.newest
+    yield from _undeclared(lineage)
+    if newest.version == 1 and "migrate" in vars(newest.shape.kind):
+        yield (
+            f"{name}.migrate never runs, because its class has version 1; give it a higher one, or "
+            "fill a new machine from the `migrate` of another"
+        )
+    if lineage.next and newest.repeats_migrate:
+        yield (
+            f"{name} inherits `migrate` through a mixin, so it runs again for version "
+            f"{newest.version}; if it must not, override it"
+        )
+    yield from stopped_timers(lineage)
+    yield from misread_calls(lineage)
+    if lineage.next:
+        yield from unconverted(lineage.next)
+    for field in lineage.overruled_defaults():
+        yield (
+            f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
+            "assign it in a write or in `migrate`"
+        )
+
+
+def _left_behind(lineage: Lineage) -> list[str]:
+    """The machine's own fields that have data, but no declaration."""
+    whole_fields = [path for path in lineage.entry.removed if "." not in path]
+    return [field for field in whole_fields if field not in lineage.newest.schema]
+
+
+def _undeclared(lineage: Lineage) -> Iterator[str]:
+    version = lineage.version
+    if version < lineage.newest.version:  # a migration has yet to deal with them
+        return
+    for field in _left_behind(lineage):
+        yield (
+            f"{lineage.name}.{field} is no longer declared, and its data stay; if no later release "
+            f"needs them, give the class version={version + 1} and drops=[{field!r}] to delete "
+            f"them, with the present class in earlier=[...] and since={version} on its commands. "
+            f"Version {version + 1} must not repeat the converters, `migrate` or `drops` of "
+            f"version {version}, which have run already"
+        )
+
+
+def stopped_timers(lineage: Lineage) -> Iterator[str]:
+    """Warnings about the timers that a rollback has left behind."""
+    for field in _left_behind(lineage):
+        if is_timers(lineage.entry.removed[field]):
+            yield (
+                f"the timers in {lineage.name}.{field} do not run while no release declares that "
+                "field; those that are overdue by then will run at once"
+            )
+
+
+def misread_calls(lineage: Lineage) -> Iterator[str]:
+    """Warnings about a `since` for a version whose class is missing, and had other numbers."""
+    if lineage.next is None:
+        return
+    for change in lineage.newest.misread_calls(lineage.entry):
+        yield (
+            f"{lineage.name}.{change}, so the other release's callers would get another member. "
+            "Keep the numbers, or take `since` off that command"
+        )
+
+
+def unconverted(release: Release) -> Iterator[str]:
+    """Warnings about fields without a converter that hold the same class as a converted one."""
+    shape, forms = release.shape, release.shape.value_forms
+    converted = {
+        form.classes[0]: field
+        for field, form in forms.items()
+        if field in shape.steps and form.classes
+    }
+    for field in sorted(forms.keys() - release.migrated):
+        for cls in forms[field].classes:
+            if cls in converted:
+                yield (
+                    f"{shape.kind.machine_name}.{field} has no converter, but holds {cls.__name__} "
+                    f"like {converted[cls]}; if its meaning has changed, write a "
+                    f"@converts({shape.attribute(field)!r}) too"
+                )
+
+
+def with_remedy(loss: str, release: Release, field: str, stored: Type) -> str:
+    """Add what to write to the reason why a migration would leave a field unreadable."""
+    attribute = release.shape.attribute(field)
+    if field in release.schema and RENAMED in loss:  # or 2 minutes would be 2 seconds
+        convert = f"If its unit or meaning has changed, write a @converts({attribute!r})."
+        return loss.replace(RENAMED, f"{convert} {RENAMED}")
+    if "Stored(missing=" in loss:
+        return f"{loss}, or compute it with a @converts({attribute!r})"
+    if "Stored(" in loss or REDECLARE in loss:
+        return loss
+    if field not in release.schema:
+        dropping = f"delete all of it with drops=[{field!r}]"
+        return f"{loss}; declare it again, carry it over with @converts, or {dropping}"
+    is_table = field in release.tables
+    has_other_keys = is_table and loss.startswith(f"{field}.keys()")
+    if is_table != (TABLE in stored) or has_other_keys:  # a converter changes only values
+        remedy = (
+            f"keep {field} as it was, fill a field with another name from it in `migrate`, and "
+            f"delete the old one with drops=[{field!r}]"
+        )
+        if is_table:
+            remedy += ". If its items expire, copy that too, with `seconds_left` and `expire`"
+        return f"{loss}; {remedy}"
+    how = f"call self.{attribute}.clear()" if is_table else f"set self.{attribute}"
+    return (
+        f"{loss}; keep the data with a @converts({attribute!r}) that returns the new type. To "
+        f"discard all of {attribute} instead, {how} in `migrate`"
+    )

@@ -1,0 +1,97 @@
+"""Asks a release that removes one field and adds another which of two things it means.
+
+If the field was renamed or moved, the new one would seem empty. The names, types and machines of
+the two do not matter. `Stored(name=...)` on the new field is an answer, and so is `drops`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.evolution import KEEP, declaration_apart, is_stated_new
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.schema import Type
+
+NAMES_SHOWN: Final = 5
+
+
+def open_questions(databases: Databases, lineages: Mapping[str, Lineage]) -> list[str]:
+    """The question that a program has yet to answer about the stored fields, if there is one."""
+    removed: list[str] = []  # paths that begin with their machine, as in "blog.posts[].title"
+    added: dict[str, Type] = {}
+    for lineage in lineages.values():
+        release = _changed_release(lineage)
+        if release is not None:
+            removed += _removed(lineage, release)
+            added.update(_added(lineage, release))
+    # The catalog keeps a machine that is long gone, so its fields count only if they reappear.
+    added_fields = {path.partition(".")[2] for path in added}
+    for name in sorted(databases.enter(MACHINES).data.keys() - lineages.keys()):
+        if any(store.data for store in catalog.stores_of(databases, name)):
+            fields = catalog.entry_of(databases, name).schema
+            removed += [f"{name}.{field}" for field in fields if field in added_fields]
+    if not (removed and added):
+        return []
+    example = min(added)
+    return [
+        f"this release removes {_listed(removed)} and adds {_listed([*added])}, and no data are "
+        "carried over. If they are unrelated, say so for each new field, as in "
+        f"`{declaration_apart(example, added[example])}`{KEEP}. To keep the data, declare the old "
+        "field again where it was. Another machine can use it through `self.other`, and a "
+        "migration can convert or copy it"
+    ]
+
+
+def _changed_release(lineage: Lineage) -> Release | None:
+    """The class that is about to take over, unless there is nothing to ask about it."""
+    release = lineage.next or lineage.releases.get(lineage.active)
+    if release is None or lineage.conflict or _is_ready_made(release):
+        return None
+    if release.schema == lineage.entry.schema or lineage.is_former(release):
+        return None
+    if lineage.awaited() or (lineage.next and release.runs_migrate(lineage.version)):
+        return None  # `migrate` says what becomes of the data
+    return release
+
+
+def _is_ready_made(release: Release) -> bool:
+    """Whether this package declares the fields, so that a program cannot annotate them."""
+    bases = [cls for cls in release.shape.kind.__mro__ if cls is not Machine]
+    return any(cls.__module__.startswith("pyraft_fast.") for cls in bases)
+
+
+def _removed(lineage: Lineage, release: Release) -> Iterator[str]:
+    entry = lineage.entry
+    for field in entry.schema:
+        if _is_migrated(lineage, release, field) or not lineage.holds(field, entry.schema):
+            continue
+        for path in release.evolution(field, entry).removed:
+            if path not in release.dropped:
+                yield f"{lineage.name}.{path}"
+
+
+def _added(lineage: Lineage, release: Release) -> Iterator[tuple[str, Type]]:
+    entry = lineage.entry
+    for field, described in release.schema.items():
+        if _is_migrated(lineage, release, field):
+            continue
+        if field in entry.schema:
+            for path, inner in release.evolution(field, entry).added.items():
+                yield f"{lineage.name}.{path}", inner
+        elif field not in entry.removed and not is_stated_new(field, release.shape.stated):
+            yield f"{lineage.name}.{field}", described
+
+
+def _is_migrated(lineage: Lineage, release: Release, field: str) -> bool:
+    return release.version != lineage.entry.version and field in release.migrated
+
+
+def _listed(paths: list[str]) -> str:
+    shown = ", ".join(sorted(paths)[:NAMES_SHOWN])
+    return shown if len(paths) <= NAMES_SHOWN else f"{shown} and others"

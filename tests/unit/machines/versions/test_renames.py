@@ -1,0 +1,96 @@
+"""A release that removes one field and adds another is asked which it means."""
+
+from __future__ import annotations
+
+from dataclasses import make_dataclass
+from typing import Annotated, Any
+
+import pytest
+
+from pyraft_fast import Stored, read, write
+from pyraft_fast._tools.replay.forecast import forecast
+from pyraft_fast.ready import Locks
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Base, Bench, machine
+
+
+class Blog(Base):
+    comments: dict[int, str]
+
+    @write
+    def add(self) -> None:
+        self.comments[1] = "first"
+
+
+class Smaller(Base, name="blog"): ...
+
+
+class Comments(Base):
+    comments: dict[int, str]
+
+    @read
+    def texts(self) -> list[str]:
+        return [*self.comments.values()]
+
+
+def refusals(before: Bench, *kinds: Any) -> list[str]:
+    run = Bench(*kinds, before=before)
+    return forecast(run.store, run.versions, {})["refused"]
+
+
+@pytest.fixture
+def blog() -> Bench:
+    run = Bench(Blog).migrate()
+    run.command("blog.add")
+    return run
+
+
+@pytest.mark.parametrize("kinds", [(Smaller, Comments), (Comments, Smaller), (Comments,)])
+def test_a_field_that_moves_to_another_machine_fails_the_check(blog, kinds):
+    (question,) = refusals(blog, *kinds)
+    assert "removes blog.comments and adds comments.comments" in question
+    assert '`comments: Annotated[..., Stored(name="comments")]`' in question
+
+
+def test_a_node_warns_about_it_and_serves(caplog):
+    with Cluster(Blog, nodes=1) as cluster:
+        cluster[Blog].add()
+        cluster.upgrade(Smaller, Comments)
+        assert cluster[Comments].texts() == []
+    assert "removes blog.comments and adds comments.comments" in caplog.text
+
+
+def test_a_field_that_is_stated_to_be_new_answers_the_question(blog):
+    stated = machine({"comments": Annotated[dict[int, str], Stored(name="comments")]})
+    assert not refusals(blog, Smaller, stated)
+
+
+def test_a_migration_can_copy_the_field(blog):
+    class Moving(Blog, name="blog", version=2, earlier=[Blog], drops=["comments"]):
+        def migrate(self, version: int) -> None:
+            self.other(Comments).comments.update(self.comments)
+
+    run = Bench(Comments, Moving, before=blog)
+    assert not forecast(run.store, run.versions, {})["refused"]
+    assert run(lambda m: m.texts()) == ["first"]
+
+
+def test_no_question_is_asked_if_no_data_can_have_been_meant(blog):
+    assert not refusals(blog, Blog, Comments)
+    assert not refusals(blog, Smaller, Locks)
+    assert not refusals(Bench(Blog).migrate(), Smaller, Comments)
+    assert not refusals(Bench(Smaller, before=blog).migrate(), Smaller, Comments)
+
+
+def test_the_names_and_types_of_a_records_fields_do_not_matter():
+    old = make_dataclass("Seat", [("euros", float, 0.0)])
+    new = make_dataclass("Seat", [("cents", int, 0)])
+    stated = make_dataclass("Seat", [("cents", Annotated[int, Stored(name="cents")], 0)])
+    first, second = (machine({"t": dict[str, seat]}) for seat in (old, new))
+    run = Bench(first).migrate()
+    run(lambda m: m.t.update(a=old(1.5)))
+    (question,) = refusals(run, second)
+    assert "removes m.t[].euros and adds m.t[].cents" in question
+    assert not refusals(run, machine({"t": dict[str, stated]}))
+    assert not refusals(run, machine({"t": dict[str, new]}, drops=["t[].euros"]))
+    assert not refusals(Bench(second, before=run).migrate(), first), "a rollback is not asked"
