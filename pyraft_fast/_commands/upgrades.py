@@ -91,7 +91,7 @@ class MachineVersions:
     def standing(self) -> dict[str, str]:
         """Texts for INFO: `migrations` in progress, `migrations_failed`, and two more.
 
-        This program's own calls are all refused by the `machines_waiting` until a switch, and by
+        This program's own calls are all refused by the `machines_waiting` during a rollout, and by
         the `machines_refused` for good.
         """
         return {}

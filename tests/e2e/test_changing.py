@@ -164,4 +164,5 @@ def test_the_check_the_probes_and_the_status_tell_releases_apart(wallets: list[W
         wallet.deploy(MIGRATING)
         eventually(lambda wallet=wallet: wallet.probe("/readyz") == "ok")
     eventually(lambda: "its migration failed" in first.tool("status").stdout)
+    eventually(lambda: {wallet.probe("/serving") for wallet in (first, *others)} == {"ok"})
     assert json.loads(first.tool("status", "--json").stdout)["health"] == "degraded"

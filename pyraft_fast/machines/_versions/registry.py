@@ -315,19 +315,34 @@ class Registry(MachineVersions):
     def standing(self) -> dict[str, str]:
         failed, doing, waiting = [], [], []
         for name, lineage in self.lineages.items():
-            entry, newest = lineage.entry, lineage.newest
-            failed += [f"{name}: {entry.problem}"] if entry.problem else []
-            doing += [f"{name}: {text}"] if (text := self._doing(name, entry)) else []
-            methods = newest.shape.methods.values()
-            if awaited := lineage.awaited():
-                waiting.append(f"{name} waits for the migration of {awaited}")
-            elif lineage.next and all(
-                not one.serves(lineage.active) or lineage.refusal(one.name) for one in methods
-            ):
-                waiting.append(f"{name} waits for its migration to version {newest.version}")
-        found = {"migrations_failed": failed, "migrations": doing, "machines_waiting": waiting}
-        found["machines_refused"] = self.conflicts()
-        return {name: " ".join("; ".join(texts).split()) for name, texts in found.items()}
+            if lineage.entry.problem:
+                failed.append(f"{name}: {lineage.entry.problem}")
+            if progress := self._doing(name, lineage.entry):
+                doing.append(f"{name}: {progress}")
+            if reason := self._why_waiting(lineage):
+                waiting.append(f"{name} waits for {reason}")
+        fields = {"migrations_failed": failed, "migrations": doing, "machines_waiting": waiting}
+        fields["machines_refused"] = self.conflicts()
+        return {name: " ".join("; ".join(texts).split()) for name, texts in fields.items()}
+
+    def _why_waiting(self, lineage: Lineage) -> str:
+        """The migration without which this node's own calls are refused, but not those of others.
+
+        Load balancers avoid such a node. Once all nodes have the release, none is better than
+        another, and a slow or failed migration must not leave the clients without any.
+        """
+        if awaited := lineage.awaited():
+            return "" if self._is_rolled_out(awaited) else f"the migration of {awaited}"
+        if lineage.next is None or self._is_rolled_out(lineage.name):
+            return ""
+        for method in lineage.newest.shape.methods.values():
+            if method.serves(lineage.active) and not lineage.refusal(method.name):
+                return ""
+        return f"its migration to version {lineage.newest.version}"
+
+    def _is_rolled_out(self, machine: str) -> bool:
+        driver = self._drivers.get(machine)  # none before the node serves
+        return driver is not None and driver.is_shared(self.lineages[machine].newest)
 
     def report(self) -> dict[str, Any]:
         """The reply to RAFT.VERSIONS."""

@@ -149,6 +149,7 @@ def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
             cluster.run(15)
         assert len(cluster.running()) == len(cluster.nodes) - (mistake is crash)
         assert "its migration failed" in cluster.client().info()["raft_migrations_failed"]
+        assert not cluster.client().info().get("raft_machines_waiting"), "/serving would fail"
         assert cluster.client().call("shop.put", "c", "d") == ["c", "d"]
 
 
