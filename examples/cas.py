@@ -11,6 +11,7 @@ stands for a key that does not exist.
 from pyraft_fast import raft
 
 
+@raft.callers_database
 def do_cas(node, words):
     _, key, expected, value = words
     held = node.data.get(key)
@@ -18,12 +19,10 @@ def do_cas(node, words):
         return None
     if held is not None and held != expected:
         return held
-    node.data[key] = value
-    node.clear_ttl(key)
+    node.data.set(key, value, keep_expiry=False)
     return expected
 
 
 node = raft.make_default_node()
 node.worker.handler["cas"] = [do_cas, "we", 3, 3]  # function, write + log entry, 3 to 3 words
-node.start()
-node.join()
+raise SystemExit(node.run())

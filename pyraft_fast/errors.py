@@ -20,6 +20,8 @@ from typing import Any, Final, TypeVar
 
 ErrorT = TypeVar("ErrorT", bound="RaftException")
 
+_KEPT_CHANGES: Final = "; the changes that it had made were kept"
+
 
 class RaftException(Exception):
     """Base of every error this package raises on purpose; `code` is its Redis code word."""
@@ -178,9 +180,10 @@ def text_of(error: BaseException) -> str:
         return "(no text)"
 
 
-def failure_of_handler(name: str, cause: BaseException) -> HandlerError:
+def failure_of_handler(name: str, cause: BaseException, has_changes: bool = False) -> HandlerError:
     """The error that a caller gets for an exception in the program's code."""
-    failure = HandlerError(f"handler {name!r} failed: {type(cause).__name__}: {text_of(cause)}")
+    text = f"handler {name!r} failed: {type(cause).__name__}: {text_of(cause)}"
+    failure = HandlerError(text + _KEPT_CHANGES if has_changes else text)
     failure.__cause__ = cause
     return failure
 
@@ -190,6 +193,8 @@ def add_origin(error: RaftException) -> None:
     message, fields = vars(error).get("_blend_message", ""), vars(error)
     if message.startswith("handler ") and message != str(error):
         origin = message.partition(" failed: ")[0]
+        if message.endswith(_KEPT_CHANGES):
+            origin += _KEPT_CHANGES
         fields["__notes__"] = [*fields.get("__notes__", ()), f"raised by {origin}"]
 
 

@@ -27,6 +27,7 @@ from typing import Any
 
 from pyraft_fast import common
 from pyraft_fast._commands.admin.log_level import LEVELS as LOG_LEVELS
+from pyraft_fast._commands.handler_databases import callers_database, database_0
 from pyraft_fast._commands.noop import idle
 from pyraft_fast._commands.versions import version
 from pyraft_fast._config.address import GuessedAddress, is_loopback, parse_address, parse_ensemble
@@ -37,6 +38,7 @@ from pyraft_fast._config.passwords import trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._deferred import DeferredNode
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._node.never_started import expect_start
 from pyraft_fast._server.process.log_output import file_handler, handler_for
 from pyraft_fast._server.sharding.siblings import is_launched
 from pyraft_fast._storage import names
@@ -75,6 +77,8 @@ __all__ = [
     "RaftException",
     "RaftNode",
     "bytes_to_str",
+    "callers_database",
+    "database_0",
     "idle",
     "intcast",
     "logging",
@@ -249,6 +253,8 @@ def parse_default_args(
         )
     _warn_of_neighbours(checked)
     args.addr = str(args.addr)
+    if argv is None:
+        expect_start()
     return args
 
 

@@ -23,7 +23,7 @@ changes data. To all other code a `Keyspace` is a dict, and packed values are in
 """
 
 from collections import deque
-from collections.abc import ItemsView, ValuesView
+from collections.abc import ItemsView, KeysView, ValuesView
 
 from pyraft_fast._native import _entry
 from pyraft_fast._native._ranks import Ranks
@@ -73,6 +73,10 @@ cdef enum:
     SHOWN_MAX = 128  # characters of a key in an error
     COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one
 
+cdef enum Expiry:  # what a handler has said about the deadline of a key that it sets
+    UNSTATED
+    STATED
+
 cdef object _nothing = object()
 
 include "_growing.pxi"
@@ -103,6 +107,9 @@ cdef class KeyTracker:
     cdef public bint is_applying  # an entry or a snapshot, which saves the call of `is_in_programs`
     cdef bint checks_values  # a program's write handler is running, so `stored` checks them
     cdef StoredContainers stored
+    cdef readonly object handler  # the name of the plain handler that is running, or None
+    cdef readonly u64 handler_calls  # tells one long call from many short ones
+    cdef set dropped_expiries  # the keys whose deadlines its assignments have removed, or None
     # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
     # new value, False after any other change, or else the digest of the container that it fetched.
     cdef dict touched_keys
@@ -238,6 +245,11 @@ cdef class KeyTracker:
             for key, (copy, before) in copies.items():
                 if checked(copy) != <u64>before:
                     refuse_machine(key)
+
+    def confirm_no_expiry(self, key, /):
+        """The running handler has said that this key is not to expire, so it needs no warning."""
+        if self.dropped_expiries is not None:
+            self.dropped_expiries.discard(key)
 
     def check_write(self, what, /):
         """Raise RuntimeError if a read is running, or another thread owns the data."""
@@ -510,6 +522,15 @@ cdef class Keyspace(GrowingDict):
             self.deadlines, key
         ):
             del self.deadlines[key]
+            return True
+        return False
+
+    cdef int drop_expiry(self, object key) except -1:
+        """Remove the deadline of a key that a handler assigns, and note that for a warning."""
+        if self.clear_deadline(key):
+            if self.tracker.dropped_expiries is None:
+                self.tracker.dropped_expiries = set()
+            self.tracker.dropped_expiries.add(key)
         return 0
 
     # Packed values
@@ -662,7 +683,18 @@ cdef class Keyspace(GrowingDict):
 
     def __iter__(self):
         """Iterate over the keys. Overriding this makes `dict(keyspace)` use `__getitem__`."""
+        if self.tracker.is_stranger():
+            return remaining_keys(self, list(dict.keys(self)))
         return dict.__iter__(self)
+
+    def __reversed__(self):
+        if self.tracker.is_stranger():
+            return remaining_keys(self, list(_dict_reversed(self)))
+        return _dict_reversed(self)
+
+    def keys(self, /):
+        """As `dict.keys`."""
+        return LiveKeys(self) if self.tracker.is_stranger() else dict.keys(self)
 
     def __eq__(self, other, /):
         if isinstance(other, Keyspace):
@@ -748,7 +780,17 @@ cdef class Keyspace(GrowingDict):
             self.tracker.is_digesting = was_digesting
         return value
 
+    def set(self, key, value, *, bint keep_expiry):
+        """Set a key. With `keep_expiry` its deadline stays, as with INCR; otherwise it goes."""
+        self.assign(key, value, STATED)
+        if not keep_expiry:
+            self.clear_deadline(key)
+
     def __setitem__(self, key, value, /):
+        self.assign(key, value, UNSTATED)
+
+    @cython.final
+    cdef inline int assign(self, object key, object value, Expiry expiry) except -1:
         cdef KeyTracker tracker = self.tracker
         cdef PyObject* found
         tracker.check_change(key)
@@ -757,25 +799,27 @@ cdef class Keyspace(GrowingDict):
                 self.put(key, value)
             else:
                 self.place(key, value)
-            return
+            return 0
         if tracker.checks_values:
             if is_common(<PyObject*> value) and is_common(<PyObject*> key) and tracker.is_alone():
-                self.clear_deadline(key)
+                if expiry == UNSTATED:
+                    self.drop_expiry(key)
                 self.put(key, value)
                 if tracker.touched_keys is not None:
                     tracker.touched_keys[key] = True
-                return
+                return 0
             value = tracker.stored.put(self, key, value)
         found = PyDict_GetItemWithError(self, key)
         same = value if found == <PyObject*> value else _nothing
-        if tracker.checks_values and (same is _nothing or is_fixed(found)):
-            self.clear_deadline(key)  # unless it is the same container, changed in place
+        if tracker.checks_values and expiry == UNSTATED and (same is _nothing or is_fixed(found)):
+            self.drop_expiry(key)  # unless it is the same container, changed in place
         self.place(key, value)
         tracker.write(key, same)
         if tracker.touched_keys is not None and (
             is_fixed(<PyObject*> value) or (same is _nothing and value is not tracker.stored.taken)
         ):
             tracker.touched_keys[key] = True
+        return 0
 
     def __delitem__(self, key, /):
         self.tracker.check_change(key)
@@ -944,15 +988,18 @@ cdef class ReadHandler:
     """Wraps a read handler, and keeps it from changing data.
 
     Setting or removing a key is refused, and small containers are handed out as copies. In-place
-    changes are reported afterwards, in the first run and then in every 16th.
+    changes are reported afterwards, in the first run and then in every 16th. Only a plain handler
+    has a `name`.
     """
 
     cdef object run
     cdef KeyTracker tracker
     cdef Keyspace data
+    cdef object name
     cdef unsigned long long runs
 
-    def __init__(self, run, KeyTracker tracker, Keyspace data, copier, /):
+    def __init__(self, run, KeyTracker tracker, Keyspace data, copier, name=None, /):
+        self.name = name
         self.run = run
         self.tracker = tracker
         self.data = data
@@ -966,9 +1013,14 @@ cdef class ReadHandler:
             return self.run(node, words)
         tracker.lock(self.runs % CHECK_EVERY == 0)
         self.runs += 1
+        outer = tracker.handler
+        if outer is None:
+            tracker.handler = self.name
+            tracker.handler_calls += 1
         try:
             return self.run(node, words)
         finally:
+            tracker.handler = outer
             key = tracker.unlock(self.data)
             if key is not _nothing:
                 raise RuntimeError(

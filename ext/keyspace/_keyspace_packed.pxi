@@ -204,6 +204,28 @@ cdef int traverse(PyObject* data, visitproc visit, void* arg) except -1:
     return 0
 
 
+def remaining_keys(Keyspace data, list keys):
+    """Yield those of `keys` that still exist, for a thread that walks while writes go on."""
+    for key in keys:
+        if PyDict_Contains(data, key):
+            yield key
+
+
+class LiveKeys(KeysView):
+    """The keys view of a keyspace, for other threads than the one that changes it."""
+
+    __slots__ = ()
+
+    def __iter__(self):
+        return iter(self._mapping)
+
+    def __reversed__(self):
+        return reversed(self._mapping)
+
+    def __repr__(self):
+        return repr(dict.keys(self._mapping))
+
+
 class LiveItems(ItemsView):
     """The items view of a keyspace, which unpacks values."""
 
@@ -211,12 +233,12 @@ class LiveItems(ItemsView):
 
     def __iter__(self):
         cdef Keyspace data = self._mapping
-        for key in dict.keys(data):
+        for key in data:
             yield key, data.handed(key, data.live(key))
 
     def __reversed__(self):
         cdef Keyspace data = self._mapping
-        for key in reversed(dict.keys(data)):
+        for key in reversed(data):
             yield key, data.handed(key, data.live(key))
 
 
@@ -227,10 +249,10 @@ class LiveValues(ValuesView):
 
     def __iter__(self):
         cdef Keyspace data = self._mapping
-        for key in dict.keys(data):
+        for key in data:
             yield data.handed(key, data.live(key))
 
     def __reversed__(self):
         cdef Keyspace data = self._mapping
-        for key in reversed(dict.keys(data)):
+        for key in reversed(data):
             yield data.handed(key, data.live(key))

@@ -221,6 +221,7 @@ cdef class WriteHandler:
     `call` replaces its function, because Python calls a bound method faster than an object.
     """
 
+    cdef object name
     cdef object run
     cdef object store
     cdef object checker
@@ -232,6 +233,7 @@ cdef class WriteHandler:
     def __init__(self, run, store, checker, /):
         self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
         self.outcome, self.data, self.deadlines = store.outcome, store.data, store.deadlines
+        self.name = checker.handler
 
     def call(self, node, words, /):
         """Run the handler. Raises TypeError if it left a value that cannot be stored."""
@@ -244,16 +246,19 @@ cdef class WriteHandler:
         stored.words, stored.checker = words, self.checker
         tracker.thread = PyThread_get_thread_ident()
         tracker.checks_values = True
+        tracker.handler, tracker.dropped_expiries = self.name, None
+        tracker.handler_calls += 1
         if self.outcome.is_open:
             tracker.touched_keys = {}
         try:
             result = self.run(node, words)
         except BaseException as error:
-            tracker.checks_values = False
+            tracker.checks_values, tracker.handler = False, None
             if self.end(None, error):
                 self.checker.check_error(error)
+                self.checker.note_kept_changes(error)
             raise
-        tracker.checks_values = False
+        tracker.checks_values, tracker.handler = False, None
         if self.end(result, None) and isinstance(result, BaseException):
             self.checker.check_error(result)
         return result
@@ -264,9 +269,15 @@ cdef class WriteHandler:
         cdef StoredContainers stored = self.tracker.stored
         cdef dict touched = self.tracker.touched_keys
         self.tracker.touched_keys = None
+        if self.tracker.dropped_expiries is not None:
+            self.check_expiries()
+        refusal = None
         try:
             if PyDict_Size(stored.placed) or PyDict_Size(stored.fetched):
                 stored.end(self.data, result, error)
+        except TypeError as unstorable:
+            refusal = unstorable
+            raise
         finally:
             PyDict_Clear(stored.placed)
             PyDict_Clear(stored.fetched)
@@ -275,7 +286,17 @@ cdef class WriteHandler:
                 changes = changed_keys(touched, stored, self.data, self.deadlines)
                 self.outcome.word += changes
             stored.words = None
+            if changes and refusal is not None:
+                self.checker.note_kept_changes(refusal)
         return changes != 0
+
+    cdef int check_expiries(self) except -1:
+        """Warn if an assignment has removed a deadline, and the handler has set no new one."""
+        for key in self.tracker.dropped_expiries:
+            if PyDict_Contains(self.data, key) and not PyDict_Contains(self.deadlines, key):
+                self.checker.warn_of_dropped_expiry()
+                break
+        return 0
 
 
 cpdef bint storable(value) except -1:

@@ -84,9 +84,9 @@ def _is_filled(cell: CellType) -> bool:
         return False
 
 
-def package(module: str) -> str:
-    """The outermost package of a module."""
-    return module.partition(".")[0]
+def package(module: str | None) -> str:
+    """The outermost package of a module. A generated function may have no module."""
+    return (module or "").partition(".")[0]
 
 
 def is_program(module: str, home: str) -> bool:

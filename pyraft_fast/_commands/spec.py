@@ -154,6 +154,7 @@ class CommandSpec:
     alias_of: str = ""  # the built-in command that it is another name for
     is_wrapper: bool = False  # `functools.wraps` a built-in handler, and is bound like one
     machine: str = ""  # the typed machine that it belongs to, whose name counts as its key
+    in_callers_database: bool | None = None  # None if it has not said; see `handler_databases`
     stated: DeclaredVersion | None = None  # see `versions`
     codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores
@@ -176,6 +177,13 @@ class CommandSpec:
     def is_built_in(self) -> bool:
         """Whether it is ours, under its own name."""
         return self.source is Source.BUILT_IN and not (self.alias_of or self.is_wrapper)
+
+    @property
+    def follows_select(self) -> bool:
+        """Whether it works in the database that its client has selected."""
+        if self.source is Source.BUILT_IN:
+            return not self.local
+        return bool(self.in_callers_database)
 
     @property
     def parent(self) -> str:

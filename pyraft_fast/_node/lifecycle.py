@@ -17,6 +17,7 @@ from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._node.never_started import cancel_reminder
 from pyraft_fast._server.cluster.roles import LETTERS
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
@@ -167,6 +168,7 @@ class Lifecycle(DataView):
         If it `is_shared`, and another process of this server has started it, we use that one.
         Raises StartError (port in use, folder locked, unusable files) and ConfigError.
         """
+        cancel_reminder()
         if self.shutdown_flag:
             self._stopped.wait()  # the previous shutdown is still in progress
         if self.engine.running or self.engine.remote is not None:

@@ -40,7 +40,7 @@ def test_the_first_examples_of_the_manual_do_what_it_shows(tmp_path: Path) -> No
         "node()", "node(machines=[Orders])"
     )
     session = re.search(r"```console\n(.*?)```", readme, re.DOTALL)[1]
-    with Dev(tmp_path, "orders.py", program=program + "raise SystemExit(node.run())") as dev:
+    with Dev(tmp_path, "orders.py", program=program) as dev:
         dev.pages()
         ports = dict(zip(("5010", "5020", "5030"), dev.ports, strict=True))
         for step in session.split("$ ")[1:]:
@@ -51,9 +51,7 @@ def test_the_first_examples_of_the_manual_do_what_it_shows(tmp_path: Path) -> No
             else:
                 assert command(*words, "-a", dev.ports[0]) == (0, shown)
         with Client(f":{dev.ports[1]}") as client:
-            client.command("set", "key", "old")
-            assert client.command("cas", "key", "old", "new") == "new"
-            assert client.command("cas", "key", "old", "newer") == "new"
+            assert [client.command("visit", "home") for _ in range(2)] == [1, 2]
 
 
 def test_a_program_runs_as_a_cluster_that_survives_its_leader(tmp_path: Path) -> None:

@@ -180,9 +180,7 @@ def do_set(context: Context, words: Words) -> str | bool | None:
     key = words[1]
     store = context.store
     if len(words) == 3:
-        store.data[key] = words[2]
-        if key in store.deadlines:
-            del store.deadlines[key]
+        store.put(key, words[2])
         return True
     if not _has_expiry_only(words):
         return _set_with_options(store, key, words)

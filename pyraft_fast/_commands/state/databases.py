@@ -4,8 +4,8 @@ The log marks a command's database with a negative worker offset: -3 means datab
 worker has such an offset.
 
 A handler simply sees its database's store as `node.store`. Shared state, such as the time, is
-copied into a store when it is entered. A program's own handlers are not redirected: `node.data` is
-always database 0.
+copied into a store when it is entered. A program's own handlers work in database 0, unless they ask
+for their caller's (`handler_databases`).
 
 A store with a name instead of a number belongs to the program or the system, and holds things like
 the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore it.
@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.state.codes import DATABASE
+from pyraft_fast._commands.state.handler_warnings import HandlerWarnings
 from pyraft_fast._commands.state.interfaces import OnceSessions
 from pyraft_fast._commands.state.repairs import Repairs
 from pyraft_fast._commands.words import Words, int32
@@ -66,7 +67,9 @@ class DatabaseView:
 def inside(node: Any, number: int) -> Any:
     """A view of the node whose store is database `number`."""
     outside = node.outside if isinstance(node, DatabaseView) else node
-    return DatabaseView(outside, outside.store.databases.enter(number)) if number else outside
+    if number or outside.store.number:  # a program's handler may be in another database already
+        return DatabaseView(outside, outside.store.databases.enter(number))
+    return outside
 
 
 def within(function: Callable[..., object], number: int) -> Callable[..., object]:
@@ -118,6 +121,7 @@ class Databases:
         "once",
         "repairs",
         "users",
+        "warnings",
     )
 
     def __init__(self, main: Store) -> None:
@@ -130,6 +134,7 @@ class Databases:
         self.once: OnceSessions  # set by the applier, which runs the writes that they wrap
         self.users = Users(self)
         self.repairs = Repairs(self)
+        self.warnings = HandlerWarnings()
         # For program commands whose first argument is a key in a named store: that store's data.
         self.first_keys: dict[str, Any] = {}
 

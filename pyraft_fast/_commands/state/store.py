@@ -51,6 +51,7 @@ from pyraft_fast._commands.state.codes import (
 )
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.state.field_expiry import FieldExpiry
+from pyraft_fast._commands.state.handler_warnings import DURATION_AS_DEADLINE
 from pyraft_fast._commands.state.interfaces import Key as Key
 from pyraft_fast._commands.state.libraries import Libraries
 from pyraft_fast._commands.state.scans import Scans
@@ -76,6 +77,7 @@ from pyraft_fast.errors import CommandError
 Due = tuple[int, str, Key]
 
 GROWN_KEYS_MIN: Final[int] = _keyspace.GROWN_KEYS_MIN
+_DURATION_SECONDS_MAX: Final = 20 * 365 * 86_400  # no deadline is meant to lie before 1990
 _HEAP_SPARE: Final = 64
 _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
@@ -195,13 +197,14 @@ class Store:
         for store in [self, *self._others]:
             store._behave(self.level)
         self.outcome.is_on = self.behaviour.records_outcomes
-        self.tracker.has_plain_lists = self.behaviour.has_plain_lists
         if self.agreed is not None:
             self.agreed()
 
     def _behave(self, level: int) -> None:
         self.behaviour: Behaviour = OLD_BEHAVIOURS.get(level) or Behaviour()
         self.tracker.digests_bytes = self.behaviour.digests_bytes
+        if isinstance(self.number, int):
+            self.tracker.has_plain_lists = self.behaviour.has_plain_lists
         self._digests_updates: bool = self.behaviour.digests_updates  # read by most writes
 
     def allows(self, level: int) -> bool:
@@ -328,6 +331,8 @@ class Store:
     def set_ttl(self, key: Key, ts: float) -> None:
         """Expire the key at `ts`, in epoch seconds. Later clock changes do not alter its TTL."""
         deadline = round(ts * 1000) - self.shift_ms
+        if 0 < ts <= _DURATION_SECONDS_MAX and deadline < self.now_ms:
+            self.databases.warnings.warn(self.tracker.handler, DURATION_AS_DEADLINE, f"{ts:.10g}")
         self.set_deadline(key, self.behaviour.deadline(deadline, is_date=False))
 
     def set_deadline(self, key: Key, deadline: int) -> None:
@@ -469,9 +474,10 @@ class Store:
 
     def put(self, key: Key, value: object) -> None:
         """Set a key to a new value without a deadline."""
-        self.data[key] = value
         if key in self.deadlines:
-            del self.deadlines[key]
+            self.data.set(key, value, keep_expiry=False)
+        else:
+            self.data[key] = value
 
     def put_whole(self, key: Key, value: object, deadline: int | None) -> None:
         """Set a key to a value of any type that comes from elsewhere, with its deadline."""
@@ -731,8 +737,9 @@ class TtlView(MutableMapping[Key, float]):
         del self._store.deadlines[key]
 
     def __iter__(self) -> Iterator[Key]:
-        deadlines = self._store.deadlines  # sorted, since snapshots do not preserve their order
+        deadlines = dict(self._store.deadlines.pairs())  # another thread may change the original
         date_ms = self._store.date_ms
+        # Sorted, since snapshots do not preserve their order.
         return iter(sorted(deadlines, key=lambda key: (date_ms(deadlines[key]), str(key))))
 
     def __len__(self) -> int:

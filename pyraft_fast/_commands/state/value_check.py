@@ -21,6 +21,7 @@ from typing import Any, Final
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.copies import copied, copy_other
+from pyraft_fast._commands.state.handler_warnings import DROPPED_EXPIRY, KEPT_CHANGES
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.words import raw, text
@@ -32,15 +33,18 @@ from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException
 STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
 NESTED_MAX: Final = 100  # levels of containers, as in `_keyspace` and `codes`
 SHOWN_MAX: Final = 128  # characters of a key or path in an error message
+HAS_KEPT_CHANGES: Final = "_has_kept_changes"  # marks an exception until it becomes a reply
 SEQUENCES: Final = (list, tuple, RedisList)
 CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
 
 
-def writing(function: Callable[..., object], store: Store) -> Callable[..., object]:
+def writing(
+    function: Callable[..., object], store: Store, name: str | None = None
+) -> Callable[..., object]:
     """Wrap a program's write handler with these checks."""
     if not store.behaviour.guards_handlers:
         return function
-    return _keyspace.WriteHandler(function, store, ValueChecker(store)).call
+    return _keyspace.WriteHandler(function, store, ValueChecker(store, name)).call
 
 
 class ValueChecker:
@@ -48,8 +52,9 @@ class ValueChecker:
 
     copy = staticmethod(copy_other)
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, handler: str | None) -> None:
         self._store = store
+        self.handler = handler  # its name
 
     def checks_growth(self) -> bool:
         """Whether a container that has grown a lot is checked like a new one."""
@@ -61,6 +66,17 @@ class ValueChecker:
             return
         if isinstance(error, SURELY_NOT) or error.code in [kind.code for kind in SURELY_NOT]:
             raise CommandError(f"the handler has changed data, and then failed: {error.wire()}")
+
+    def note_kept_changes(self, error: BaseException) -> None:
+        """A handler has raised after changing data. Say so in its error, or else in the log."""
+        if isinstance(error, RaftException):  # its text is the author's, and clients may compare it
+            self._store.databases.warnings.warn(self.handler, KEPT_CHANGES, type(error).__name__)
+        else:
+            vars(error)[HAS_KEPT_CHANGES] = True
+
+    def warn_of_dropped_expiry(self) -> None:
+        """A handler's assignment has left a key without its deadline."""
+        self._store.databases.warnings.warn(self.handler, DROPPED_EXPIRY)
 
     def settle(self, key: object, value: object) -> object:
         """Return a storable equivalent of `value`, or raise TypeError if there is none.
@@ -121,7 +137,8 @@ class ValueChecker:
 def remove_unstorable(store: Store) -> list[str]:
     """Remove the values that have slipped through and make snapshots fail, and describe them."""
     faults = []
-    for key, value in store.data.pairs():
+    pairs = (pair for database in store.databases.selectable() for pair in database.data.pairs())
+    for key, value in pairs:
         if type(value) in CONTAINERS and not storable(value):
             try:
                 packb(freeze(value)[1])  # older releases accepted more

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import MutableMapping
-from typing import Any
 
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._native._keyspace import Keyspace
 
 
 class DataView:
     """The part of a node through which handlers access the data."""
 
-    data: dict[str, Any]
+    data: Keyspace
     """The state machine: key to str, RedisList, Hash, RedisSet, SortedSet or your values."""
 
     def __init__(self) -> None:
@@ -45,6 +45,8 @@ class DataView:
         deadlines = self._deadlines
         if key in deadlines:
             del deadlines[key]
+        else:
+            self.store.tracker.confirm_no_expiry(key)
 
     def set_ttl(self, key: str, ts: float) -> None:
         """Make `key` expire at `ts`, in epoch seconds. For write handlers."""

@@ -357,11 +357,13 @@ class Applier:
         return value
 
     def run_wrapped(self, node: Any, words: Any) -> object:
-        """Run the write that RAFT.ONCE wraps. A program's commands know only database 0."""
+        """Run the write that RAFT.ONCE wraps, in the database that it works in."""
         store = node.store
         offset = -store.number
         if offset and is_programs(self._host.store.agreement, unpinned(str(words[0]).lower())):
-            offset = 0
+            row = self._rows.find_logged(offset, words[0])
+            if row is None or not row.spec.in_callers_database:
+                offset = 0
         if store.tracker.is_digesting:  # the write is tracked by itself
             store.tracker.end(ONCE, store.data, store.deadlines)
         return self.run_inner(offset, words)

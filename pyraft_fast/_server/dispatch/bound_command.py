@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
+from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import DATABASES_MAX
 from pyraft_fast._loggers import get_logger
@@ -109,6 +110,7 @@ class BoundCommand(Signature):
             failures[self.name] = failures.get(self.name, 0) + 1
             if failures[self.name] == 1:
                 logger.warning("handler %r failed", self.name, exc_info=error)
-        failure = failure_of_handler(self.name, error)
+        has_changes = vars(error).pop(HAS_KEPT_CHANGES, False)
+        failure = failure_of_handler(self.name, error, has_changes)
         self.stats.fail(failure)
         return failure

@@ -13,11 +13,13 @@ from typing import Any, Final, TypeVar
 
 from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
+from pyraft_fast._commands.handler_databases import in_database
 from pyraft_fast._commands.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
 from pyraft_fast._commands.state import agreement
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.copies import copy_small
 from pyraft_fast._commands.state.databases import database_at, name_in, within
+from pyraft_fast._commands.state.handler_warnings import OTHER_DATABASE
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.words import Handler, Words
@@ -45,7 +47,7 @@ class DispatchTable:
     where a name must mean the same on every node (see `versions`).
 
     Negative offsets select databases (`state.databases`). Built-in commands have a row for
-    each database. A program's commands always use offset 0.
+    each database. So do handlers with `@callers_database`; a program's other commands use offset 0.
     """
 
     def __init__(self, host: Host, versions: Versions, about_connections: Commands) -> None:
@@ -136,10 +138,12 @@ class DispatchTable:
                 return self._refusing(spec.name, chosen)
             if chosen is not spec.function:
                 spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
-        if offset == NOWHERE and not spec.local:
+        if offset == NOWHERE and (spec.follows_select or not spec.local):
             return self._refusing(name, nowhere())
-        uses_database = spec.source is Source.BUILT_IN and not spec.local
-        row = self._for_calls(spec, offset if uses_database else worker)
+        is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
+        if is_unstated and NOWHERE < offset < 0:
+            self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, -offset)
+        row = self._for_calls(spec, offset if spec.follows_select else worker)
         self._cache(self._known.setdefault(offset, {}), name, row, version)
         return row
 
@@ -147,12 +151,12 @@ class DispatchTable:
         """The row for new calls. A write's function runs only if another handler calls it."""
         run = spec.function
         if spec.logged:
-            run = self._inside_of(offset, self._writing(spec))
+            run = self._inside_of(offset, self._writing(spec, offset))
         elif not spec.local:
-            run = self._host.store.changes.observed_read(spec, self._reading(spec, run))
+            run = self._host.store.changes.observed_read(spec, self._reading(spec, run, offset))
             run = self._bind(spec, offset, run, writes=False)
         else:
-            run = self._reading(spec, run)
+            run = self._inside_of(offset, self._reading(spec, run, offset))
         row = self._row(spec, run)
         row.offset, row.route = offset, self.router.route(spec.name)
         if spec.is_long is not None:
@@ -160,7 +164,8 @@ class DispatchTable:
         if spec.logged:
             if spec.idle is not None:
                 idle = partial(_on_copy, spec.idle) if spec.source is Source.HANDLER else spec.idle
-                row.noop = self._bind(spec, offset, self._reading(spec, idle), writes=False)
+                idle = self._reading(spec, idle, offset)
+                row.noop = self._bind(spec, offset, idle, writes=False)
             if spec.weigh is not None:
                 row.estimate_reply = self._inside_of(offset, spec.weigh)
             row.noop_if, row.noop_least = spec.idle_if, spec.idle_least
@@ -196,11 +201,12 @@ class DispatchTable:
             return self._refusing(name, refusal)
         # Digests include the name that is shown.
         shown = name_in(name.lower(), database_at(offset)) if offset < 0 else spec.name
+        has_database = spec.source is Source.BUILT_IN or spec.in_callers_database
         # Its EXEC has commands, which are observed.
-        if offset == SYSTEM_OFFSET or (offset < 0 and spec.source is not Source.BUILT_IN):
+        if offset == SYSTEM_OFFSET or (offset < 0 and not has_database):
             run = self._checked(shown, spec, spec.function)
         else:
-            run = self._checked(shown, spec, self._writing(spec))
+            run = self._checked(shown, spec, self._writing(spec, offset))
             run = self._bind(
                 spec, offset, self._host.store.changes.observed(spec, run), writes=True
             )
@@ -289,20 +295,30 @@ class DispatchTable:
         row.refusal = error
         return row
 
-    def _reading(self, spec: CommandSpec, function: Handler) -> Handler:
+    def _reading(self, spec: CommandSpec, function: Handler, offset: int) -> Handler:
         """Wrap a program's read to catch changes to the data. Tests check the built-in ones."""
         store = self._host.store
         if spec.source is Source.BUILT_IN:
             return function
-        return self.wrap_read(ReadHandler(function, store.tracker, store.data, copy_small))
+        name = spec.name if spec.source is Source.HANDLER else None
+        if offset < 0:
+            selected = store.databases.at(offset)
+            function = in_database(function, self._host, selected)
+            function = ReadHandler(function, selected.tracker, selected.data, copy_small, name)
+        return self.wrap_read(ReadHandler(function, store.tracker, store.data, copy_small, name))
 
-    def _writing(self, spec: CommandSpec) -> Handler:
+    def _writing(self, spec: CommandSpec, offset: int) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
         if spec.applied is not None:
             return spec.applied
         if spec.source is not Source.HANDLER:
             return spec.function
-        return writing(spec.function, self._host.store)
+        store, function = self._host.store, spec.function
+        if offset < 0:
+            selected = store.databases.at(offset)
+            function = writing(in_database(function, self._host, selected), selected, spec.name)
+        # In any database, a handler can reach database 0 through the program's own `node`.
+        return writing(function, store, spec.name)
 
     def _checked(self, name: str, spec: CommandSpec, run: Handler) -> Handler:
         """Wrap `run`, which stands for a command, if nodes compare each of its outcomes."""

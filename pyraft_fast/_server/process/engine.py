@@ -25,6 +25,7 @@ from pyraft_fast._commands.acl.commands import restrict
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.state.copies import copied, handed_out
+from pyraft_fast._commands.state.handler_warnings import INNER_WRITE, MACHINES_INNER_WRITE
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.address import Address
@@ -50,6 +51,7 @@ from pyraft_fast._server.process.loop_callers import is_in_programs
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
 from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.process.slow_handlers import SlowHandlerWatch
 from pyraft_fast._server.snapshots.backups import STUCK_SECONDS_MAX
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import CommandError, RaftException, StartError, TryAgain
@@ -334,7 +336,9 @@ class Engine:
         run_greenlets(loop)
         self._ident = threading.get_ident()
         self._host.store.tracker.reserve(partial(is_in_programs, Engine._run.__code__))
+        slow_handlers = SlowHandlerWatch(self._host)
         try:
+            slow_handlers.start()
             while not service.stopped.done():
                 try:
                     loop.run_forever()
@@ -344,6 +348,7 @@ class Engine:
             loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
             loop.run_until_complete(loop.shutdown_default_executor())
         finally:
+            slow_handlers.stop()
             asyncio.set_event_loop(None)
             loop.close()
             self._host.store.tracker.reserve(None)
@@ -510,10 +515,12 @@ class Engine:
             value = row.perform(self._host, call.words)
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
         elif self._host.store.tracker.copier is not None:
+            self._warn_of_refusal(MACHINES_INNER_WRITE, row.name)
             call.finish(
                 CommandError(f"a machine's write cannot send {row.name!r}: {MACHINE_ADVICE}")
             )
         elif not (service.front.reader.alone and self.in_loop()):
+            self._warn_of_refusal(INNER_WRITE, row.name)
             call.finish(
                 CommandError(
                     f"a handler cannot send {row.name!r} through the log of its own node; call "
@@ -522,6 +529,11 @@ class Engine:
             )
         else:
             service.call(call)
+
+    def _warn_of_refusal(self, warning: str, command: str) -> None:
+        """`request` returns its error, and a handler that expects none never looks at it."""
+        store = self._host.store
+        store.databases.warnings.warn(store.tracker.handler, warning, command)
 
     def _dispatch_calls(self) -> None:
         self._calls_queued = False

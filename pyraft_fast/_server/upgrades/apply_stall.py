@@ -43,11 +43,13 @@ def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Meani
     """Raise CannotApply if an entry has one of the commands that only other nodes can run."""
     for offset, words in _entry.decode_record(record):
         if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):
-            keys = [key_of(0, str(write[0]).lower()) for write in words[2]]
+            # Outside database 0, a write has its offset before its name.
+            names = [write[1] if isinstance(write[0], int) else write[0] for write in words[2]]
+            keys = [key_of(0, str(name).lower()) for name in names]
         elif str(words[0]).lower() == ONCE:
             keys = [key_of(0, str(words[WRAPPED_AT]).lower())]
         else:
-            keys = [key_of(offset, str(words[0]).lower())]
+            keys = [key_of(max(0, offset), str(words[0]).lower())]
         for key in keys:
             if key in foreign:
                 raise lacking(index, key, foreign[key])

@@ -58,6 +58,8 @@ def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
     """One version of a command, with the fingerprints of its handler."""
     codes = declared(function).codes
     code, reach = (fingerprint(function), reach_of(function)) if codes is None else codes()
+    if reach and declared(function).in_callers_database:  # fingerprints leave decorators out
+        code, reach = code % (2**32 - 1) + 1, reach % (2**32 - 1) + 1
     return Meaning(version, code, is_stated, reach)
 
 

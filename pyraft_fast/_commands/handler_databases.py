@@ -1,0 +1,85 @@
+"""Lets a plain handler choose between its caller's database and database 0.
+
+The choice belongs to the function and not to its entry in the table, because nodes agree on
+functions. So it is rolled out like any other change of code, and each `@version` has its own.
+"""
+
+from __future__ import annotations
+
+from types import FunctionType
+from typing import Any
+
+from pyraft_fast._commands.fingerprint import package
+from pyraft_fast._commands.spec import HandlerT, mark
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.state.view import DataView
+from pyraft_fast._commands.words import Handler, Words
+
+
+def callers_database(handler: HandlerT) -> HandlerT:
+    """Run the handler in the database that its client has selected.
+
+    That holds for the data, deadlines and inner commands of the `node` that it receives.
+    """
+    mark(handler, in_callers_database=True)
+    return handler
+
+
+def database_0(handler: HandlerT) -> HandlerT:
+    """State that the handler uses database 0 for all clients, so that the node does not warn."""
+    mark(handler, in_callers_database=False)
+    return handler
+
+
+def in_database(handler: Handler, node: object, store: Store) -> Handler:
+    """Wrap a program's handler so that its `node` stands for this database."""
+    view: Any = NodeInDatabase(node, store)
+
+    def run(context: object, words: Words) -> object:
+        return handler(view, words)
+
+    return run
+
+
+class NodeInDatabase:
+    """The `node` of a program's handler in a database other than 0."""
+
+    outside: Any
+    store: Store
+
+    def __init__(self, outside: Any, store: Store) -> None:
+        vars(self).update(outside=outside, store=store, data=store.data, _deadlines=store.deadlines)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        """The node's class, for `isinstance` and `super()` in the program's code."""
+        return type(self.outside)
+
+    def __getattr__(self, name: str) -> Any:
+        """Bind the methods that use data to this object: `DataView`'s, and a subclass's own."""
+        for cls in type(self.outside).__mro__:
+            if name in vars(cls):
+                member = vars(cls)[name]
+                uses_data = cls is DataView or package(cls.__module__) != "pyraft_fast"
+                if uses_data and isinstance(member, (FunctionType, property)):
+                    return member.__get__(self)
+                break
+        return getattr(self.outside, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self.outside, name, value)
+
+    def __getitem__(self, machine: type) -> Any:
+        return self.outside[machine]
+
+    def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
+        """Like `RaftNode.propose`, in this database."""
+        return self.outside.propose(cmd, worker_offset or -int(self.store.number), async_run)
+
+    def request(self, *cmd: Any, **options: Any) -> Any:
+        """Like `RaftNode.request`, in this database."""
+        return type(self.outside).request(self, *cmd, **options)
+
+    def request_async(self, *cmd: Any) -> Any:
+        """Like `RaftNode.request_async`, in this database."""
+        return self.propose(cmd, async_run=True)

@@ -1,0 +1,51 @@
+"""Warnings about plain handlers that probably do not do what their author meant.
+
+Programs may rely on each of these behaviours, so nothing here changes data or replies.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast._loggers import get_logger
+from pyraft_fast._native._keyspace import MACHINE_ADVICE
+
+logger = get_logger(__name__)
+
+DROPPED_EXPIRY: Final = (
+    "assigned to a key that had a deadline, so that key will never expire. To keep the deadline, "
+    "write node.data.set(key, value, keep_expiry=True); to remove it, pass keep_expiry=False"
+)
+DURATION_AS_DEADLINE: Final = (
+    "set a deadline of {0} seconds after the start of 1970, so the key expires at once. For a "
+    "duration, write node.set_ttl(key, node.now() + {0})"
+)
+OTHER_DATABASE: Final = (
+    "was called by a client in database {0}, but its node.data is database 0. Decorate it with "
+    "@raft.callers_database to use the client's, or with @raft.database_0 to leave it as it is"
+)
+KEPT_CHANGES: Final = (
+    "raised {0} after it had changed data, and those changes were kept. Check first and then "
+    "change, or return the error instead of raising it if the changes are meant to stay"
+)
+INNER_WRITE: Final = (
+    "sent the write {0!r} to its own node, which refused it. In a handler with the flags 'we', "
+    "write node.get_handler_func({0!r})(node, [{0!r}, ...])"
+)
+MACHINES_INNER_WRITE: Final = (
+    "sent {0!r} from a machine's write, and the node refused it: " + MACHINE_ADVICE
+)
+
+
+class HandlerWarnings:
+    """Logs each of the warnings above once per handler."""
+
+    def __init__(self) -> None:
+        self._logged: set[tuple[str, str]] = set()
+
+    def warn(self, handler: str | None, warning: str, detail: object = None) -> None:
+        """Log a warning with `detail` filled in. `handler` is None for the program's other code."""
+        subject = "this program" if handler is None else f"handler {handler!r}"
+        if (subject, warning) not in self._logged:
+            self._logged.add((subject, warning))
+            logger.warning("%s %s", subject, warning.format(detail))

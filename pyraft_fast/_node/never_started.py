@@ -1,0 +1,31 @@
+"""Tells the author of a program that takes a node's flags, and ends without starting a node."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import sys
+
+from pyraft_fast._server.process.exits import print_error
+
+
+def expect_start() -> None:
+    """Print a reminder when the program ends, unless `cancel_reminder` is called before."""
+    cancel_reminder()
+    atexit.register(_remind)
+
+
+def cancel_reminder() -> None:
+    """Withdraw the reminder, because a node has been started."""
+    atexit.unregister(_remind)
+
+
+def _remind() -> None:
+    if not hasattr(sys, "last_value"):  # or else a traceback has said why the program ended
+        print_error(
+            "pyraft-fast: the program ended without starting its node; to serve clients, end it "
+            "with: raise SystemExit(node.run())"
+        )
+
+
+os.register_at_fork(before=cancel_reminder)  # either process may be the one that starts the node

@@ -1,0 +1,174 @@
+"""A handler that falls into a common trap is told so, and the advice that it gets works."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast import RaftException, RaftNode, raft
+from pyraft_fast._server.process import slow_handlers
+from tests import ROOT
+from tests.unit.ready.started import started
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[RaftNode]:
+    with started(tmp_path) as node:
+        yield node
+
+
+def run(node: RaftNode, handler: Callable[[], Any], name: str = "try", flags: str = "we") -> Any:
+    node.worker.handler[name] = [lambda node, words: handler(), flags, 0, 0]
+    return node.request(name)
+
+
+def warnings(caplog: pytest.LogCaptureFixture) -> list[str]:
+    return [record.getMessage() for record in caplog.records if "handler" in record.getMessage()]
+
+
+@pytest.mark.parametrize("value", [2, "zwölf", [1], {"a": 1}])
+@pytest.mark.parametrize("keeps", [True, False])
+def test_set_keeps_or_removes_the_deadline(node: Any, caplog: Any, value: Any, keeps: bool) -> None:
+    node.request("set", "k", "1", "ex", 100)
+    run(node, lambda: node.data.set("k", value, keep_expiry=keeps))
+    assert (node.data["k"], "k" in node.ttl, warnings(caplog)) == (value, keeps, [])
+
+
+def test_set_is_checked_like_an_assignment(node: RaftNode) -> None:
+    node.request("set", "k", "1", "ex", 100)
+    assert "cannot be stored" in str(run(node, lambda: node.data.set("k", {1}, keep_expiry=False)))
+    refusal = run(node, lambda: node.data.set("k", 2, keep_expiry=True), "look", "r")
+    assert "only a handler that writes" in str(refusal)
+    assert node.data["k"] == "1" and "k" in node.ttl
+
+
+def test_each_handler_is_warned_once_about_a_dropped_deadline(node: RaftNode, caplog: Any) -> None:
+    for name in ("one", "one", "two"):
+        node.request("set", "k", "1", "ex", 100)
+        run(node, lambda: node.data.update(k=2), name)
+        assert "k" not in node.ttl
+    assert [line.split("'")[1] for line in warnings(caplog)] == ["one", "two"]
+    assert "keep_expiry=True" in caplog.text
+
+
+def test_a_handler_that_settles_the_deadline_is_not_warned(node: RaftNode, caplog: Any) -> None:
+    for settle in (node.clear_ttl, node.data.pop, lambda key: node.set_ttl(key, node.now() + 9)):
+        node.request("set", "k", "1", "ex", 100)
+        run(node, lambda settle=settle: [node.data.update(k=2), settle("k")])
+    for line in ("set k 2", "set k 2 xx", "getset k 2", "mset k 2", "incr k", "setex k 5 2"):
+        node.request("set", "k", "1", "ex", 100)
+        words = line.split()
+        assert run(node, partial(node.get_handler_func(words[0]), node, words))
+    assert warnings(caplog) == []
+
+
+def test_a_duration_in_place_of_a_deadline_is_pointed_out(node: RaftNode, caplog: Any) -> None:
+    node.request("set", "k", "1")
+    run(node, lambda: node.set_ttl("k", 60))
+    assert node.request("get", "k") is None
+    (warning,) = warnings(caplog)
+    assert "'try'" in warning and warning.endswith("node.set_ttl(key, node.now() + 60)")
+
+
+def test_an_error_says_whether_changes_were_kept(node: RaftNode) -> None:
+    error = KeyError("bob")
+
+    def transfer(node: RaftNode, words: list[str]) -> None:
+        node.data["log"].extend(words[1:])
+        raise error
+
+    node.request("rpush", "log", "opened")
+    node.worker.handler["transfer"] = [transfer, "we", 0, 0]
+    plain = "ERR handler 'transfer' failed: KeyError: 'bob'"
+    with pytest.raises(KeyError) as caught:
+        node.request("transfer", "debit", strict=True)
+    assert caught.value.wire() == f"{plain}; the changes that it had made were kept"
+    assert caught.value.__notes__[0].endswith("were kept")
+    assert node.request("transfer").wire() == plain
+    assert "kept" not in run(node, lambda: node.data["log"].append({1})).wire()
+    assert "kept" in run(node, lambda: [node.data["log"].append({1}), node.data.update(k=1)]).wire()
+
+
+def test_an_error_of_the_author_keeps_its_text(node: RaftNode, caplog: Any) -> None:
+    def count_and_refuse() -> RaftException:
+        node.data["failures"] = 1
+        return RaftException("wrong password")
+
+    def count_and_raise() -> None:
+        raise count_and_refuse()
+
+    assert (run(node, count_and_refuse).wire(), warnings(caplog)) == ("ERR wrong password", [])
+    assert run(node, count_and_raise).wire() == "ERR wrong password"
+    assert "'try' raised RaftException after it had changed data" in caplog.text
+
+
+@pytest.mark.parametrize("flags", ["we", "r"])
+def test_a_refused_inner_write_is_logged(node: RaftNode, caplog: Any, flags: str) -> None:
+    for _ in range(2):
+        run(node, lambda: bool(node.request("rpush", "jobs", "a")), "order", flags)
+    (warning,) = warnings(caplog)
+    assert "'order'" in warning and "node.get_handler_func('rpush')(node, ['rpush'," in warning
+    assert run(node, lambda: node.get_handler_func("rpush")(node, ["rpush", "jobs", "a"])) == 1
+
+
+@pytest.mark.parametrize("order", [iter, reversed])
+@pytest.mark.parametrize("view", ["", "keys", "values", "items"])
+def test_a_walk_in_another_thread_survives_writes(node: RaftNode, view: str, order: Any) -> None:
+    node.request("mset", *"aabbcc")
+    walk = order(getattr(node.data, view)() if view else node.data)
+    first = next(walk)
+    node.request("mset", *"ddee")
+    node.request("del", "b")
+    assert [item[0] for item in (first, *walk)] == list(order("ac"))
+
+
+@pytest.mark.parametrize("flags", ["we", "r", "a"])
+def test_a_hanging_handler_is_logged(tmp_path: Path, monkeypatch: Any, flags: str) -> None:
+    monkeypatch.setattr(slow_handlers, "LOOK_SECONDS", 0.01)
+    is_logged = threading.Event()
+
+    def hang() -> bool:
+        return is_logged.wait(5)
+
+    def log_warn(line: str) -> None:
+        if "handler 'try'" in line and f"{__file__}:{hang.__code__.co_firstlineno + 1}," in line:
+            is_logged.set()
+
+    with started(tmp_path) as node:
+        node.log_warn = log_warn
+        assert run(node, hang, flags=flags) is True
+
+
+@pytest.mark.process
+@pytest.mark.parametrize("ending", ["", "1 / 0", "node.start()"])
+def test_a_program_that_forgets_to_start_its_node_is_reminded(tmp_path: Path, ending: str) -> None:
+    program = (
+        "from pyraft_fast import raft\nnode = raft.make_default_node()\n"
+        f"node.engine.start = lambda: None\n{ending}"
+    )
+    command = [sys.executable, "-c", program, "-a", "127.0.0.1:5010", "--dir", tmp_path]
+    output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True).stderr
+    assert ("raise SystemExit(node.run())" in output) == (not ending)
+
+
+def test_the_handlers_of_the_manual_work_without_warnings(node: RaftNode, caplog: Any) -> None:
+    page, program = (ROOT / "docs/handlers.md").read_text(), {"raft": raft}
+    for block in re.findall(r"(?s)```python\n((?:def|@raft).*?)```", page):
+        exec(block, program)
+    for name in ("transfer", "attempt", "order", "cas"):
+        node.worker.handler[name] = [program[name], "we", 1, 0]
+    node.request("mset", "ann", "50", "bob", "0")
+    assert [bool(node.request("transfer", "ann", to, "30")) for to in ("bbo", "bob")] == [0, 1]
+    assert [node.request("attempt", "cem") for _ in range(2)] == [1, 2] and "cem" in node.ttl
+    assert node.request("order", "pen") == 1 and node.data["to-ship"] == ["pen"]
+    assert [node.request("incr", "n") for _ in range(2)] == [1, 2]
+    assert node.request("cas", "n", "2", "many") == "many"
+    assert warnings(caplog) == []
