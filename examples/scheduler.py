@@ -14,9 +14,9 @@ async def main():
     async with raft.make_default_node(machines=[Schedule]) as node:
         while True:
             try:
-                run = await node[Schedule].claim(lease=10, wait=None)
+                run = await node[Schedule].claim(lease=10, wait=None, owner=node.nid)
                 print(f"{run.due:%T} {run.name}: {run.body}", flush=True)
-                await node[Schedule].done(run.name, run.due)
+                await node[Schedule].done(run.name, run.due, node.nid)
             except RaftException:  # no leader right now
                 await asyncio.sleep(0.5)
 

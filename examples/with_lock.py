@@ -1,14 +1,60 @@
 """Runs a command while no other machine does, as flock does on one. Needs the nodes of locks.py.
 
 python3 with_lock.py 127.0.0.1:5010,127.0.0.1:5020 backup rsync -a data/ backup/
+
+If this program is stopped or loses the lock, it ends the command and all of its processes. They
+run in a session of their own for that, so they cannot ask for a password on the terminal.
 """
 
+import os
+import signal
 import subprocess
 import sys
+import time
+from contextlib import suppress
 
 from pyraft_fast.client import Client
-from pyraft_fast.ready import Lock
+from pyraft_fast.ready import Lock, LockLost
+
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+GRACE_SECONDS = 5
+
+
+def signal_all(process, number):
+    """Send a signal to the command's processes. Returns whether it has any left."""
+    process.poll()
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, number)
+        return True
+    return False
+
+
+def run(command, lock):
+    stops = []
+    for number in STOP_SIGNALS:
+        if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
+            signal.signal(number, lambda number, frame: stops.append(number))
+    process = subprocess.Popen(command, start_new_session=True)
+    while lock.is_held and not stops:
+        with suppress(subprocess.TimeoutExpired):
+            return process.wait(0.05)
+
+    # The command may clean up, but only for as long as nobody else can have the lock.
+    signal_all(process, signal.SIGTERM)
+    deadline = time.monotonic() + GRACE_SECONDS
+    while lock.is_held and time.monotonic() < deadline and signal_all(process, 0):
+        time.sleep(0.05)
+    signal_all(process, signal.SIGKILL)
+    process.wait()
+    if not stops:
+        raise LockLost(f"lock {lock.name!r} was lost, so the command was ended")
+    return 128 + stops[0]
+
 
 _, nodes, name, *command = sys.argv
-with Client(nodes) as client, Lock(client, name):
-    raise SystemExit(subprocess.run(command).returncode)
+try:
+    with Client(nodes) as client, Lock(client, name) as lock:
+        status = run(command, lock)
+except LockLost as error:
+    sys.exit(str(error))
+sys.exit(status)

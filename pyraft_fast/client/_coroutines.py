@@ -342,8 +342,9 @@ class AsyncClient(BaseClient):
                 raise ConnectionResetError("this client is closed")
             greeting, count = group.greeting
             sent = time.monotonic()
-            greeted = asyncio.gather(*line.ask(greeting, count))
-            replies = await within(self.silence, greeted, "no answer")
+            answers = line.ask(greeting, count)
+            await within(self.silence, answers[-1], "no answer")  # they arrive in order
+            replies = [answer.result() for answer in answers]
             group.greeted(replies, sent, time.monotonic())
         except BaseException:
             line.close()

@@ -8,6 +8,7 @@ For example:
     node = Node("1", "127.0.0.1:5010", machines=[Locks])
 """
 
+from pyraft_fast._legacy import ready as _old_writes  # noqa: F401  # registers them for replays
 from pyraft_fast.ready.config import Changed, Config, News, Value
 from pyraft_fast.ready.limits import Limits, Use
 from pyraft_fast.ready.lock import Lock, LockLost, NotFree

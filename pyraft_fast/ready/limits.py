@@ -11,14 +11,20 @@ so up to twice the limit can pass around the moment when it ends.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table
+from pyraft_fast.ready._checks import is_upgraded
+
+WINDOWS_MAX: Final = 16  # that one name has open
+SAME_END_SECONDS: Final = 2.0  # allows for a caller's clock, its rounding and the way to the leader
 
 
 @dataclass
 class Used:
-    """The usage of one name."""
+    """The usage in one window."""
 
     amount: int = 0
 
@@ -32,34 +38,138 @@ class Use:
     seconds: float | None  # until the limit resets; None if it never does
 
 
-class Limits(Machine):
-    """Rate limits and quotas by name."""
+@dataclass(frozen=True)
+class Window:
+    """A window of a name, as the call that opened it described it."""
 
-    used: Table[str, Used]
+    seconds: float | None  # None for a quota
+    limit: int
+    is_first: bool  # its usage is in `used`
+
+
+UNKNOWN_WINDOW: Final = Window(0.0, 0, is_first=True)  # release 0.6 stored no lengths
+
+
+class Limits(Machine):
+    """Rate limits and quotas by name. Each length of window counts by itself."""
+
+    used: Table[str, Used]  # in one window of each name
+    further_used: Table[str, Used]  # in its other windows, under keys such as "3600.0 ann"
+    window_lengths: Table[str, list[Window]]  # by name; some of them may have ended
 
     @write(idle=True)
     def use(self, name: str, limit: int, seconds: float | None = None, amount: int = 1) -> Use:
         """Uses `amount` if it fits within `limit`, which resets after `seconds`."""
-        before = self.amount(name)
-        if before + amount > limit:
-            return Use(False, limit - before, self._seconds_left(name))
-        if name not in self.used:
-            self.used[name] = Used()
-            self.used.expire(name, seconds)
-        self.used[name].amount += amount
-        return Use(True, limit - before - amount, self._seconds_left(name))
+        if seconds is not None and not seconds > 0:
+            raise CommandError(
+                f"a window must be longer than 0 seconds, not {seconds:g}; for a limit that never "
+                "resets, leave `seconds` out"
+            )
+        window = self._find_window(name, seconds, limit)
+        if window is None:
+            if amount > limit:
+                return Use(False, limit, None)
+            window = self._open_window(name, seconds, limit)
+        table, key = self._usage_at(name, window)
+        used = table[key]
+        is_granted = used.amount + amount <= limit
+        if is_granted:
+            used.amount = max(0, used.amount + amount)
+        return Use(is_granted, limit - used.amount, table.seconds_left(key))
 
     @write(grows=False)
-    def give_back(self, name: str, amount: int = 1) -> int:
-        """Makes `amount` available again; returns the amount still in use."""
-        if name in self.used:
-            self.used[name].amount = max(0, self.used[name].amount - amount)
-        return self.amount(name)
+    def give_back(self, name: str, amount: int = 1, seconds: float | None = None) -> int:
+        """Frees `amount` in the window of `seconds`, or in all; returns the amount still in use."""
+        usages = self._usages(name, seconds)
+        for used in usages:
+            used.amount = max(0, used.amount - amount)
+        return max((used.amount for used in usages), default=0)
 
     @read
-    def amount(self, name: str) -> int:
-        """Returns the amount in use."""
-        return self.used[name].amount if name in self.used else 0
+    def amount(self, name: str, seconds: float | None = None) -> int:
+        """Returns the amount in use in the window of `seconds`, or the highest of all."""
+        return max((used.amount for used in self._usages(name, seconds)), default=0)
+
+    def _usages(self, name: str, seconds: float | None) -> list[Used]:
+        if seconds is None:
+            windows = self._windows_of(name)
+        else:
+            window = self._find_window(name, seconds, None)
+            windows = [] if window is None else [window]
+        places = [self._usage_at(name, window) for window in windows]
+        return [table[key] for table, key in places]
+
+    def _usage_at(self, name: str, window: Window) -> tuple[Table[str, Used], str]:
+        if window.is_first:
+            return self.used, name
+        return self.further_used, f"{window.seconds} {name}"
+
+    def _windows_of(self, name: str) -> list[Window]:
+        """The windows that are open."""
+        windows = []
+        for window in self.window_lengths.get(name, []):
+            table, key = self._usage_at(name, window)
+            if key in table:
+                windows.append(window)
+        if name in self.used and not any(window.is_first for window in windows):
+            windows.append(UNKNOWN_WINDOW)
+        return windows
+
+    def _find_window(self, name: str, seconds: float | None, limit: int | None) -> Window | None:
+        windows = self._windows_of(name)
+        for window in windows:
+            if window.seconds == seconds:
+                return window
+        for window in windows:
+            if self._continues(name, window, seconds, limit):
+                return window
+        return None
+
+    def _continues(
+        self, name: str, window: Window, seconds: float | None, limit: int | None
+    ) -> bool:
+        """Whether a call belongs to a window that was not opened with the same `seconds`."""
+        if not is_upgraded(self):
+            return True
+        table, key = self._usage_at(name, window)
+        left = table.seconds_left(key)
+        if left is None or seconds is None or window.seconds is None:
+            return left == seconds
+        if window == UNKNOWN_WINDOW:
+            return left <= seconds + SAME_END_SECONDS
+        # A daily limit may pass the seconds until midnight, which are fewer in each call.
+        tolerance = min(SAME_END_SECONDS, window.seconds / 10)
+        return limit == window.limit and abs(seconds - left) <= tolerance
+
+    def _open_window(self, name: str, seconds: float | None, limit: int) -> Window:
+        others = self._windows_of(name)
+        if len(others) >= WINDOWS_MAX:
+            raise CommandError(
+                f"{name!r} has {WINDOWS_MAX} windows of different lengths; pass the same `seconds` "
+                "in every call for one limit"
+            )
+        length = None if seconds is None else float(seconds)  # as it is read back, for its key
+        window = Window(length, limit, is_first=name not in self.used)
+        table, key = self._usage_at(name, window)
+        table[key] = Used()
+        table.expire(key, seconds)
+        if is_upgraded(self):
+            self._record_windows(name, [*others, window])
+        return window
+
+    def _record_windows(self, name: str, windows: list[Window]) -> None:
+        """Keep the list until the last of them ends."""
+        self.window_lengths.pop(name, None)
+        self.window_lengths[name] = windows
+        longest = 0.0
+        for window in windows:
+            table, key = self._usage_at(name, window)
+            left = table.seconds_left(key)
+            if left is None:
+                return
+            longest = max(longest, left)
+        self.window_lengths.expire(name, longest)
 
     def _seconds_left(self, name: str) -> float | None:
+        """For the `use` that replays old logs."""
         return self.used.seconds_left(name) if name in self.used else None

@@ -11,15 +11,30 @@ import math
 import threading
 import time
 import uuid
+from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, Final
 
 from pyraft_fast._platform import steady_seconds
-from pyraft_fast.errors import ClusterDown, ConfigError, Loading, RaftException, TryAgain, Uncertain
+from pyraft_fast.errors import (
+    ClusterDown,
+    CommandError,
+    ConfigError,
+    Loading,
+    NoPerm,
+    RaftException,
+    TryAgain,
+    Uncertain,
+)
 from pyraft_fast.ready.locks import Locks
 
 PASSING: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # temporary, e.g. during an election
+# A node of release 0.6 lacks that command, and a user may be allowed only the older ones.
+NO_WITHDRAW: Final = (CommandError, NoPerm, TryAgain)
 RETRY_SECONDS: Final = 0.1
+CLEANUP_SECONDS: Final = 1.0  # for which a cancelled task stays to see its lock freed
+
+_cleanups: Final[set[asyncio.Task[None]]] = set()  # asyncio keeps only weak references to tasks
 
 
 class NotFree(RaftException, TimeoutError):
@@ -51,6 +66,7 @@ class Lock:
         self._owner = ""  # unique for each block
         self._asked = self._until = self._patient_until = 0.0  # on the local clock
         self._is_known = False  # whether `_until` is established
+        self._was_uncertain = False  # the answer to a `take`
         self._ended = threading.Event()
         self._renewing: asyncio.Task[None] | None = None
 
@@ -71,8 +87,12 @@ class Lock:
                     self._took(self._take())
                 except PASSING as error:
                     time.sleep(self._pause(error))
-        except BaseException:
-            self.__exit__(True, None, None)
+        except BaseException as error:
+            try:
+                if self._may_be_taken(error):
+                    self._withdraw()
+            finally:
+                self._end()
             raise
         self._ended = threading.Event()
         threading.Thread(target=self._renew, args=[self._ended], daemon=True).start()
@@ -90,9 +110,20 @@ class Lock:
     def __exit__(self, kind: Any, error: Any, trace: Any) -> None:
         self._ended.set()
         was_held = self.is_held
-        with suppress(RaftException):  # the lease expires anyway
-            self._locks.release(self.name, self._owner)
-        self._end(was_held or kind)
+        try:
+            with suppress(RaftException):  # the lease expires anyway
+                self._locks.release(self.name, self._owner)
+        finally:
+            self._end()
+        if not was_held and kind is None:
+            raise self._lost()
+
+    def _withdraw(self) -> None:
+        with suppress(RaftException):
+            try:
+                self._locks.withdraw(self.name, self._owner)
+            except NO_WITHDRAW:
+                self._locks.release(self.name, self._owner)
 
     # For coroutines
 
@@ -104,9 +135,12 @@ class Lock:
                     self._took(await self._take())
                 except PASSING as error:
                     await asyncio.sleep(self._pause(error))
-        except BaseException:
-            self._locks.release(self.name, self._owner)  # not awaited: we may be cancelled
-            self._end(True)
+        except BaseException as error:
+            try:
+                if self._may_be_taken(error):
+                    await _run_to_end(self._withdraw_in_loop(self._owner), CLEANUP_SECONDS)
+            finally:
+                self._end()
             raise
         self._renewing = asyncio.create_task(self._renew_in_loop())
         return self
@@ -125,9 +159,24 @@ class Lock:
         if self._renewing is not None:
             self._renewing.cancel()
         was_held = self.is_held
+        seconds = CLEANUP_SECONDS if isinstance(error, asyncio.CancelledError) else None
+        try:
+            await _run_to_end(self._release_in_loop(self._owner), seconds)
+        finally:
+            self._end()
+        if not was_held and kind is None:
+            raise self._lost()
+
+    async def _release_in_loop(self, owner: str) -> None:
+        with suppress(RaftException):  # the lease expires anyway
+            await self._locks.release(self.name, owner)
+
+    async def _withdraw_in_loop(self, owner: str) -> None:
         with suppress(RaftException):
-            await self._locks.release(self.name, self._owner)
-        self._end(was_held or kind)
+            try:
+                await self._locks.withdraw(self.name, owner)
+            except NO_WITHDRAW:
+                await self._locks.release(self.name, owner)
 
     # For both
 
@@ -136,7 +185,7 @@ class Lock:
         if not self._in_use.acquire(blocking=False):
             raise RuntimeError(f"lock {self.name!r} is in use: make a Lock for each block of code")
         self._locks, self._owner, self.token = locks, uuid.uuid4().hex, 0
-        self._is_known = False
+        self._is_known = self._was_uncertain = False
         self._patient_until = math.inf if self.wait is None else steady_seconds() + self.wait
 
     def _take(self) -> Any:
@@ -155,12 +204,29 @@ class Lock:
 
     def _pause(self, error: RaftException) -> float:
         """Return the delay before a (harmless) retry, or raise `error` if the wait is over."""
+        if isinstance(error, Uncertain):
+            self._was_uncertain = True
         if steady_seconds() > self._patient_until:
             raise error
         return RETRY_SECONDS
 
-    def _end(self, is_fine: object) -> None:
+    def _may_be_taken(self, error: BaseException) -> bool:
+        """Whether the cluster may have given us the lock, or may yet, although entering failed."""
+        if isinstance(error, GeneratorExit):  # the event loop is gone, so nothing can be sent
+            return False
+        return self._was_uncertain or not isinstance(error, NotFree)
+
+    def _end(self) -> None:
         self._owner, self._until = "", 0.0
         self._in_use.release()
-        if not is_fine:
-            raise LockLost(f"lock {self.name!r} was not renewed within {self.lease} s")
+
+    def _lost(self) -> LockLost:
+        return LockLost(f"lock {self.name!r} was not renewed within {self.lease} s")
+
+
+async def _run_to_end(cleanup: Coroutine[Any, Any, None], seconds: float | None) -> None:
+    """Wait up to `seconds` for `cleanup`. It goes on even if the calling task is cancelled."""
+    task = asyncio.create_task(cleanup)
+    _cleanups.add(task)
+    task.add_done_callback(_cleanups.discard)
+    await asyncio.wait([task], timeout=seconds)

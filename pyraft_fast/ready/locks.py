@@ -11,9 +11,13 @@ A lock also works as a leader election: `holder` returns the current leader or w
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Leases
+from pyraft_fast.ready._checks import check_lease, is_upgraded
+
+WITHDRAWN_SECONDS: Final = 60  # longer than a call is on its way
 
 
 @dataclass(frozen=True)
@@ -29,10 +33,14 @@ class Locks(Machine):
 
     holders: Leases[str, Holder]
     last_token: int = 0
+    withdrawn_owners: Leases[str, str]  # with the lock that each has given up on
 
     @write(waits=True)
     def take(self, name: str, owner: str, lease: float = 10, wait: float | None = 0) -> int | None:
         """Takes a lock for `lease` seconds; returns its token, or nil after waiting `wait`."""
+        check_lease(lease)
+        if self.withdrawn_owners.get(owner) == name:
+            return None
         holder = self.holders.get(name)
         if holder is None:
             self.last_token += 1
@@ -45,6 +53,7 @@ class Locks(Machine):
     @write(grows=False)
     def renew(self, name: str, owner: str, lease: float = 10) -> bool:
         """Extends a lock to `lease` seconds from now; false if the owner has lost it."""
+        check_lease(lease)
         if not self._has(owner, name):
             return False
         self.holders.expire(name, lease)
@@ -57,6 +66,18 @@ class Locks(Machine):
             return False
         del self.holders[name]
         return True
+
+    @write(grows=False)
+    def withdraw(self, name: str, owner: str) -> None:
+        """Releases a lock, and denies it to this owner for a minute.
+
+        Call it after giving up on a `take`, which may still be on its way and arrive later.
+        """
+        self.release(name, owner)
+        if is_upgraded(self):
+            self.withdrawn_owners.pop(owner, None)
+            self.withdrawn_owners[owner] = name
+            self.withdrawn_owners.expire(owner, WITHDRAWN_SECONDS)
 
     @read(waits=True)
     def holder(self, name: str, after: int = 0, wait: float | None = 0) -> Holder | None:

@@ -14,13 +14,19 @@ Define one class per queue, and run workers on as many nodes as you like:
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from itertools import islice
+from typing import Final, Generic, TypeVar
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
-from pyraft_fast.machines._values.table import Leases
+from pyraft_fast.machines._indexes.index import Index
+from pyraft_fast.machines._values.table import Leases, Table
+from pyraft_fast.ready._checks import check_lease, check_upgraded, is_upgraded
 
 T = TypeVar("T")
+
+JOBS_MAX: Final = 10_000  # in one call, since all other writes wait for it
 
 
 @dataclass
@@ -43,6 +49,10 @@ class Queue(Machine):
     again: dict[int, bool]  # earlier jobs that are waiting
     taken: dict[int, bool]  # jobs with a lease, which may have expired
     leases: Leases[int, bool]  # jobs with a valid lease
+    attempts_per_retry: dict[int, int]  # of retried jobs: the attempts that they were put with
+    delay_ends: dict[int, float]  # jobs with a delay, which may have ended, in epoch seconds
+    by_delay_end: Index[float] = Index("delay_ends")
+    delay_alarms: Table[int, bool]  # jobs whose delay still runs; an expiry wakes the workers
 
     @write
     def put(self, body: str, attempts: int = 5) -> int:
@@ -51,51 +61,72 @@ class Queue(Machine):
         self.jobs[self.last] = Job(self.last, body, max(1, attempts))
         return self.last
 
+    @write
+    def put_many(self, bodies: list[str], attempts: int = 5) -> list[int]:
+        """Adds several jobs, all or none; returns their ids."""
+        _check_count(len(bodies))
+        return [self.put(body, attempts) for body in bodies]
+
     @write(waits=True, grows=False)
     def take(self, lease: float = 60, wait: float | None = 0) -> Job | None:
         """Takes a job for `lease` seconds; nil if none arrives within `wait`."""
-        if len(self.leases) < len(self.taken):  # search only if a lease has expired
-            for id in sorted(set(self.taken).difference(self.leases)):
-                self._return(id)
-        if self.again:
-            id = next(iter(self.again))
-            del self.again[id]
-        elif self.begun < self.last:
-            id = self.begun = self.begun + 1
-        else:
+        jobs = self._lease_jobs(1, lease)
+        if not jobs:
             self.wait(wait, line="take")
-        job = self.jobs[id]
-        job.attempt += 1
-        if job.attempt == job.attempts:
-            self.failed[id] = self.jobs.pop(id)
-        self.taken[id] = self.leases[id] = True
-        self.leases.expire(id, lease)
-        return job
+        return jobs[0]
+
+    @write(waits=True, grows=False)
+    def take_many(self, count: int, lease: float = 60, wait: float | None = 0) -> list[Job]:
+        """Takes up to `count` jobs, each with its own lease; waits only for the first."""
+        if count < 1:
+            raise CommandError(f"count must be at least 1, not {count}")
+        _check_count(count)
+        jobs = self._lease_jobs(count, lease)
+        if not jobs:
+            self.wait(wait, otherwise=[], line="take")
+        return jobs
 
     @write(grows=False)
     def done(self, id: int, attempt: int) -> bool:
         """Completes a job; false if another worker has taken or completed it."""
         if not self._is_at(id, attempt):
             return False
-        for part in (self.jobs, self.failed, self.again, self.taken, self.leases):
+        for part in (
+            self.jobs, self.failed, self.again, self.taken, self.leases, self.attempts_per_retry,
+            self.delay_ends, self.delay_alarms,
+        ):  # fmt: skip
             part.pop(id, None)
         return True
 
     @write(grows=False)
+    def done_many(self, jobs: list[tuple[int, int]]) -> list[bool]:
+        """Completes several jobs, each given by id and attempt; answers as `done` does for each."""
+        _check_count(len(jobs))
+        return [self.done(id, attempt) for id, attempt in jobs]
+
+    @write(grows=False)
     def renew(self, id: int, attempt: int, lease: float = 60) -> bool:
         """Extends a job's lease to `lease` seconds from now; false if it was lost."""
+        check_lease(lease)
         if id not in self.leases or not self._is_at(id, attempt):
             return False
         self.leases.expire(id, lease)
         return True
 
     @write(grows=False)
-    def give_back(self, id: int, attempt: int) -> bool:
-        """Requeues a job at once, or marks it as failed after its last attempt."""
+    def give_back(self, id: int, attempt: int, delay: float = 0) -> bool:
+        """Requeues a job after `delay` seconds, or marks it as failed after its last attempt."""
         if id not in self.leases or not self._is_at(id, attempt):
             return False
         del self.leases[id]
-        self._return(id)
+        if delay > 0 and id in self.jobs:
+            check_upgraded(self, "a delay")
+            del self.taken[id]
+            self.delay_ends[id] = self.now.timestamp() + delay
+            self.delay_alarms[id] = True
+            self.delay_alarms.expire(id, delay)
+        else:
+            self._return(id)
         return True
 
     @write(grows=False)
@@ -104,8 +135,13 @@ class Queue(Machine):
         job = self.failed.get(id)
         if job is None or id in self.leases:
             return False
-        job.attempt = 0
-        self.jobs[id], self.again[id] = self.failed.pop(id), True
+        if is_upgraded(self):
+            # A lease is known by its attempt, so no number may come twice: 1 to 5, then 6 to 10.
+            job.attempts += self.attempts_per_retry.setdefault(id, job.attempts)
+        else:
+            job.attempt = 0
+        self.jobs[id] = self.failed.pop(id)
+        self.again[id] = True
         self.taken.pop(id, None)
         return True
 
@@ -116,12 +152,65 @@ class Queue(Machine):
 
     @read
     def waiting(self) -> int:
-        """Counts the jobs that are waiting to be taken."""
-        return self.last - self.begun + len(self.again)
+        """Counts the jobs that a worker could take now."""
+        abandoned = sum(id in self.jobs for id in self._ended_leases())
+        past_their_delay = len(self.delay_ends) - len(self.delay_alarms)
+        return self.last - self.begun + len(self.again) + abandoned + past_their_delay
+
+    @read
+    def in_delay(self) -> int:
+        """Counts the jobs that were given back with a delay that has not ended."""
+        return len(self.delay_alarms)
+
+    def _lease_jobs(self, count: int, lease: float) -> list[Job]:
+        check_lease(lease)
+        for id in self._ended_leases():
+            self._return(id)
+        for id in self._ended_delays(count):
+            del self.delay_ends[id]
+            self.again[id] = True
+        jobs = []
+        for id in self._pop_waiting(count):
+            job = self.jobs[id]
+            job.attempt += 1
+            if job.attempt == job.attempts:
+                self.failed[id] = self.jobs.pop(id)
+            self.taken[id] = self.leases[id] = True
+            self.leases.expire(id, lease)
+            jobs.append(job)
+        return jobs
+
+    def _pop_waiting(self, count: int) -> list[int]:
+        ids = list(islice(self.again, count))
+        for id in ids:
+            del self.again[id]
+        while len(ids) < count and self.begun < self.last:
+            self.begun += 1
+            ids.append(self.begun)
+        return ids
+
+    def _ended_leases(self) -> list[int]:
+        if len(self.leases) == len(self.taken):  # search only if a lease has expired
+            return []
+        return sorted(set(self.taken).difference(self.leases))
+
+    def _ended_delays(self, count_max: int) -> list[int]:
+        count = min(count_max, len(self.delay_ends) - len(self.delay_alarms))
+        if not count:
+            return []
+        ids = self.by_delay_end.keys(limit=count)
+        if any(id in self.delay_alarms for id in ids):  # a corrected clock has upset the order
+            return sorted(set(self.delay_ends).difference(self.delay_alarms))[:JOBS_MAX]
+        return ids
 
     def _is_at(self, id: int, attempt: int) -> bool:
+        """Whether this is a job's latest attempt. It is 0 from `put` or `retry` until `take`."""
         job = self.jobs.get(id) or self.failed.get(id)
-        if job is None or job.attempt != attempt:
+        if job is None:
+            return False
+        if job.attempts - job.attempt == self.attempts_per_retry.get(id):
+            return attempt == 0
+        if job.attempt != attempt:
             return False
         # `done` is about to remove a job that nobody has taken, and `take` expects no gap.
         if id > self.begun and self._work.store.level >= rules.UNTAKEN_JOBS:
@@ -133,6 +222,11 @@ class Queue(Machine):
         del self.taken[id]
         if id in self.jobs:
             self.again[id] = True
+
+
+def _check_count(count: int) -> None:
+    if count > JOBS_MAX:
+        raise CommandError(f"one call takes at most {JOBS_MAX} jobs, not {count}; send several")
 
 
 @dataclass
@@ -165,6 +259,18 @@ class TypedQueue(Queue, Generic[T]):
     ) -> TypedJob[T] | None:
         """Takes a job for `lease` seconds; nil if none arrives within `wait`."""
         return super().take(lease, wait)  # type: ignore[return-value]
+
+    @write
+    def put_many(self, bodies: list[T], attempts: int = 5) -> list[int]:  # type: ignore[override]
+        """Adds several jobs, all or none; returns their ids."""
+        return super().put_many(bodies, attempts)  # type: ignore[arg-type]
+
+    @write(waits=True, grows=False)
+    def take_many(  # type: ignore[override]
+        self, count: int, lease: float = 60, wait: float | None = 0
+    ) -> list[TypedJob[T]]:
+        """Takes up to `count` jobs, each with its own lease; waits only for the first."""
+        return super().take_many(count, lease, wait)  # type: ignore[return-value]
 
     @read
     def failures(self) -> list[TypedJob[T]]:  # type: ignore[override]

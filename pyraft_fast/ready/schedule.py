@@ -2,9 +2,10 @@
 
     await node[Schedule].every("report", 3600)  # safe to repeat at every start
 
-    while run := await node[Schedule].claim(lease=60, wait=None):  # on every node
+    me = uuid.uuid4().hex
+    while run := await node[Schedule].claim(lease=60, wait=None, owner=me):  # on every node
         report(run.due)
-        await node[Schedule].done(run.name, run.due)
+        await node[Schedule].done(run.name, run.due, me)
 
 A run is delivered again if its lease expires. If it must never happen twice, call `done` before
 starting the work. Runs that were missed while no worker was running are merged into one.
@@ -17,14 +18,20 @@ from bisect import bisect
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
+from functools import lru_cache
 from typing import Final
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table
+from pyraft_fast.ready._checks import check_lease, check_upgraded, is_upgraded
+
+logger = get_logger(__name__)
 
 DAY_SECONDS: Final = 86_400
+SAME_TIME_SECONDS: Final = 0.001  # `_plan` may set a run some microseconds later
 SLOTS: Final = 10  # per second
 PART_NAMES_MAX: Final = 100  # in one item of `slots`, which each new name rewrites
 PART_STEP: Final = 2**42  # between the keys of a slot's items; beyond the year 9999
@@ -49,23 +56,40 @@ class Schedule(Machine):
     slots: dict[int, list[str]]  # the jobs in each slot, including rescheduled ones
     alarms: Table[int, bool]  # one per slot; its expiry wakes the waiting callers
     passed: int = 0  # the last slot that was processed
+    claim_owners: dict[str, str]  # who has last claimed each job's current run
 
     @write
     def every(
-        self, name: str, seconds: float, body: str = "", first: datetime | None = None
-    ) -> bool:
-        """Schedules a recurring job; false if the same schedule already exists."""
-        known = self.runs.get(name)
-        if known is not None and (known.every, known.body) == (seconds, body):
-            return False
-        if seconds <= 0:
+        self, name: str, seconds: float, body: str = "", first: datetime | None = None,
+        move: bool | None = None,
+    ) -> bool:  # fmt: skip
+        """Schedules a recurring job; false if the same schedule already exists.
+
+        If only its times differ from those that `first` implies, `move` says whether they change.
+        By default they stay, with a warning.
+        """
+        if not seconds > 0:
             raise CommandError(f"a job cannot run every {seconds} s")
-        self._plan(Run(name, first or self.now + timedelta(seconds=seconds), seconds, body))
-        return True
+        known = self.runs.get(name)
+        if known is None or (known.every, known.body) != (seconds, body):
+            self._plan(Run(name, first or self.now + timedelta(seconds=seconds), seconds, body))
+            return True
+        if first is None or _is_in_series(first, seconds, known.due):
+            return False
+        if move is None:
+            _warn_of_unmoved(self.machine_name, name)
+        if move:
+            self._move_run(known, first, seconds)
+        return bool(move)
 
     @write
     def at(self, name: str, time: datetime, body: str = "") -> None:
-        """Schedules a one-off job, replacing any job with that name."""
+        """Schedules a one-off job, replacing any other job with that name."""
+        known = self.runs.get(name)
+        if known is not None and (known.every, known.body) == (None, body):
+            later_seconds = known.due.timestamp() - time.timestamp()
+            if 0 <= later_seconds < SAME_TIME_SECONDS:
+                return  # a repeated call must not end the lease of a worker
         self._plan(Run(name, time, None, body))
 
     @write(grows=False)
@@ -73,23 +97,52 @@ class Schedule(Machine):
         """Removes a job; false if it does not exist."""
         self.asleep.pop(name, None)
         self.awake.pop(name, None)
+        self.claim_owners.pop(name, None)
         return self.runs.pop(name, None) is not None
 
     @write(waits=True, grows=False)
-    def claim(self, lease: float = 60, wait: float | None = 0) -> Run | None:
-        """Claims a run that is due; nil if there is none within `wait` seconds."""
+    def claim(self, lease: float = 60, wait: float | None = 0, owner: str = "") -> Run | None:
+        """Claims a run that is due; nil if there is none within `wait` seconds.
+
+        Give each worker its own `owner`, and no other can complete, renew or give back its claim.
+        """
+        check_lease(lease)
         self._wake()
         if not self.awake:
             self.wait(wait, line="claim")
         run = self.runs[next(iter(self.awake))]
         self._sleep(run.name, self.now + timedelta(seconds=lease))
+        if is_upgraded(self):
+            self.claim_owners[run.name] = owner
         return run
 
     @write(grows=False)
-    def done(self, name: str, due: datetime) -> bool:
-        """Completes a run and schedules the next; false if it was already completed."""
+    def renew(self, name: str, due: datetime, owner: str = "", lease: float = 60) -> bool:
+        """Extends a claim to `lease` seconds from now; false if the owner has lost it."""
+        check_lease(lease)
+        check_upgraded(self, "renew")
+        if not self._has_claim(name, due, owner):
+            return False
+        self._sleep(name, self.now + timedelta(seconds=lease))
+        return True
+
+    @write(grows=False)
+    def give_back(self, name: str, due: datetime, owner: str = "", delay: float = 0) -> bool:
+        """Offers a claimed run again after `delay` seconds; false if the owner has lost it."""
+        check_upgraded(self, "give_back")
+        if not self._has_claim(name, due, owner):
+            return False
+        del self.claim_owners[name]
+        self._sleep(name, self.now + timedelta(seconds=delay))
+        return True
+
+    @write(grows=False)
+    def done(self, name: str, due: datetime, owner: str = "") -> bool:
+        """Completes a run and schedules the next; false if it is completed or another owner's."""
         run = self.runs.get(name)
         if run is None or run.due != due:
+            return False
+        if is_upgraded(self) and self.claim_owners.get(name, "") != owner:
             return False
         if run.every is None:
             return self.cancel(name)
@@ -103,15 +156,30 @@ class Schedule(Machine):
         """Returns all jobs with their next run."""
         return list(self.runs.values())
 
+    def _has_claim(self, name: str, due: datetime, owner: str) -> bool:
+        return self.claim_owners.get(name) == owner and self.runs[name].due == due
+
+    def _move_run(self, run: Run, first: datetime, seconds: float) -> None:
+        """Give a job the times that begin at `first`, without making up for the past ones."""
+        is_owed = run.due.timestamp() <= self.now.timestamp() and run.name not in self.claim_owners
+        if first.timestamp() > self.now.timestamp():
+            run.due = first
+        else:
+            run.due = _last_in_series(first, seconds, self.now)
+            if not is_owed:
+                run.due += timedelta(seconds=seconds)
+        self._plan(run)
+
     def _plan(self, run: Run) -> None:
         """`done` knows a run by its time, so the replacement of a due run gets a later one."""
         known = self.runs.get(run.name)
         is_other = known is not None and (known.every, known.body) != (run.every, run.body)
         if known and is_other and self._work.store.level >= rules.REPLACED_RUNS:
             due = known.due.timestamp()
-            if due <= self.now.timestamp() and 0 <= due - run.due.timestamp() < 1 / 1000:
+            if due <= self.now.timestamp() and 0 <= due - run.due.timestamp() < SAME_TIME_SECONDS:
                 run.due = known.due + timedelta(microseconds=1)
         self.runs[run.name] = run
+        self.claim_owners.pop(run.name, None)
         self._sleep(run.name, run.due)
 
     def _settle_zone(self, run: Run) -> None:
@@ -164,3 +232,25 @@ class Schedule(Machine):
                         self.awake[name] = True
                 part += PART_STEP
         self.passed = now
+
+
+def _last_in_series(first: datetime, seconds: float, until: datetime) -> datetime:
+    """The last time up to `until` that is a whole number of periods away from `first`."""
+    if first.tzinfo is None or seconds % DAY_SECONDS:
+        first = first.astimezone(timezone.utc)
+    # Within one zone, Python counts by the wall clock, so 3:00 stays 3:00 in summer.
+    period = timedelta(seconds=seconds)
+    return first + (until.astimezone(first.tzinfo) - first) // period * period
+
+
+def _is_in_series(first: datetime, seconds: float, due: datetime) -> bool:
+    nearest = _last_in_series(first, seconds, due + timedelta(seconds=SAME_TIME_SECONDS))
+    return due.timestamp() - nearest.timestamp() < SAME_TIME_SECONDS
+
+
+@lru_cache(maxsize=1024)  # once for each job
+def _warn_of_unmoved(machine: str, name: str) -> None:
+    logger.warning(
+        "%s.every: job %r keeps its times, although `first` asks for others. Pass move=True to "
+        "move it, or move=False if `first` is only meant for a new job", machine, name,
+    )  # fmt: skip

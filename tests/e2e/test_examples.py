@@ -19,6 +19,8 @@ from pathlib import Path
 import pytest
 import redis
 
+from pyraft_fast.client import Client
+from pyraft_fast.ready import Locks
 from tests.e2e.cluster import PATIENT, ROOT, WAIT_SECONDS, Cluster, Node, eventually, free_port
 
 EXAMPLES = ROOT / "examples"
@@ -318,6 +320,29 @@ def test_the_lock_example_runs_one_command_at_a_time(tmp_path: Path, ended: list
     cluster.leader().kill()
     assert [program.wait(60) for program in programs] == [3] * 5
     assert diary.read_text().split() == ["in", "out"] * 5
+
+
+@pytest.mark.parametrize("is_stopped", [True, False])
+def test_the_lock_example_ends_its_command_when_stopped_or_without_the_lock(
+    tmp_path: Path, ended: list[Cluster], is_stopped: bool
+) -> None:
+    cluster = started(tmp_path, "locks.py")
+    ended.append(cluster)
+    leader, work = cluster.leader(), "sleep 50 & echo in; wait"
+    command = [sys.executable, EXAMPLES / "with_lock.py", leader.addr, "backup", "sh", "-c", work]
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+    with (
+        subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as program,
+        Client(leader.addr) as client,
+    ):
+        assert program.stdout.readline() == b"in\n"
+        if is_stopped:
+            program.terminate()
+        else:
+            client[Locks].release("backup", client[Locks].holder("backup").owner)
+        program.communicate(timeout=30)  # `sleep` would keep the pipe open
+        assert program.returncode == (143 if is_stopped else 1)
+        assert client[Locks].holder("backup") is None
 
 
 def test_flags_are_told_to_all_who_are_connected(tmp_path: Path, ended: list[Cluster]) -> None:

@@ -10,6 +10,7 @@ from typing import Any, Final, NoReturn
 
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
+from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
 from pyraft_fast._legacy.machines.values import (
     Level2ValueType,
@@ -72,6 +73,7 @@ class EarlierLevels:
         self._lineages = {**self._lineages, lineage.name: lineage}
         for version, run in runs.items():
             release = lineage.releases[version]
+            keep_fingerprints(release.shape, release.methods[name])
             self._commands.append((lineage, release, release.methods[name], run))
         lineage.transaction.level = 0  # so that the next command calls `enter`
 

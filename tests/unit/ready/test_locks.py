@@ -244,3 +244,36 @@ def test_a_write_cannot_send_another_by_retrying(tmp_path: Path) -> None:
             node.request("plain", strict=True)
         assert "must not wait" not in str(refusal.value), "then it has been sent"
         assert node.sync[Locks].take("a", "bob") == 1
+
+
+def test_a_take_that_arrives_after_its_withdrawal_gets_nothing(run: Staged) -> None:
+    run("locks.withdraw", "a", "ann")
+    assert run("locks.take", "a", "ann") is None
+    assert run("locks.take", "a", "bob") == 1
+    run("locks.withdraw", "a", "ann")
+    assert run("locks.holder", "a")["owner"] == "bob"
+
+
+@pytest.mark.parametrize("has_client", [True, False])
+def test_a_block_that_is_cancelled_at_any_step_frees_its_lock(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, has_client: bool
+) -> None:
+    async def request(lock: Lock) -> None:
+        async with lock:
+            await asyncio.sleep(0)
+
+    async def main(node: RaftNode) -> None:
+        async with AsyncClient(f"127.0.0.1:{node.engine.port}") as client:
+            lock = Lock(client if has_client else node, "a", lease=300, wait=10)
+            for steps in range(40):
+                task = asyncio.create_task(request(lock))
+                for _ in range(steps):
+                    await asyncio.sleep(0)
+                    node.request("dbsize")  # lets the node answer what it has received
+                while task.cancel():  # again and again, as anyio does
+                    await asyncio.sleep(0)
+                await request(lock)
+
+    with started(tmp_path, Locks) as node:
+        asyncio.run(main(node))
+    assert not [record for record in caplog.records if record.name == "asyncio"]

@@ -11,7 +11,6 @@ import pytest
 
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.ready import Changed, Config, Limits, Locks, Queue, Schedule, TypedQueue
 from pyraft_fast.ready.schedule import Run
 from pyraft_fast.testing import Cluster
@@ -91,7 +90,7 @@ def test_a_job_has_as_many_attempts_as_it_was_given(run: Staged) -> None:
     assert [job["body"] for job in run("mail.failures")] == ["a"]
     assert run("mail.retry", 1) == 1
     assert run("mail.retry", 1) == 0
-    assert taken(run) == (1, 1)
+    assert taken(run) == (1, 3)
 
 
 def test_a_job_runs_every_so_often_and_missed_runs_are_one(run: Staged) -> None:
@@ -162,10 +161,10 @@ RELEASED_CODES = {  # as 0.5.0 computes them
 
 @pytest.mark.parametrize("kind", RELEASED_CODES)
 def test_the_writes_keep_their_released_code(kind: Any) -> None:
-    """A log from below level 5 opens only with that code, annotations included. Change helpers."""
-    shape = shape_of(kind)
-    codes = {name: shape.code(one) for name, one in shape.methods.items() if one.is_write}
-    assert codes == RELEASED_CODES[kind]
+    """A log from below level 5 opens only with that code, which `_legacy.ready` keeps."""
+    node = Writer(kind).node
+    for name, code in RELEASED_CODES[kind].items():
+        assert declared(node.get_handler_func(f"{kind.machine_name}.{name}")).codes()[0] == code
 
 
 def test_a_run_that_nobody_finishes_comes_again(run: Staged) -> None:

@@ -54,7 +54,7 @@ MACHINES = (Locks, Doors, Config, Mail, TaskLock, Lookalike)
 
 def back_up(node: Any, folder: Path) -> None:
     commands = {
-        method.name: Meaning(1, shape.code(method), False)
+        method.name: Meaning(1, shape.codes(method)[0], False)
         for shape in map(shape_of, MACHINES)
         for method in shape.methods.values()
     }

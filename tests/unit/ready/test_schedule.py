@@ -1,6 +1,9 @@
-"""Times that a caller may give to `Schedule`."""
+"""The times and the claims of a `Schedule`."""
 
-from datetime import timedelta
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pytest
 
 from pyraft_fast.ready import Schedule
 from pyraft_fast.testing import Cluster
@@ -25,3 +28,48 @@ def test_finishing_a_replaced_run_leaves_its_replacement() -> None:
             claimed.append(jobs.claim())
         assert [run.body for run in claimed] == ["first", "second", "third"]
         assert [jobs.done(run.name, run.due) for run in claimed] == [False, False, True]
+
+
+def test_a_stuck_worker_cannot_touch_the_next_claim() -> None:
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs, due = cluster[Schedule], cluster.now
+        jobs.at("mail", due)
+        for owner in ("stuck", "next"):
+            cluster.pass_time(6)
+            assert jobs.claim(5, owner=owner).due == due
+        for late in (jobs.done, jobs.renew, jobs.give_back):
+            assert not late("mail", due, "stuck") and not late("mail", due)
+        assert jobs.renew("mail", due, "next", lease=30)
+        jobs.at("mail", due)  # as a program may repeat at its start
+        cluster.pass_time(29)
+        assert jobs.claim() is None
+        assert jobs.give_back("mail", due, "next", delay=10)
+        assert not jobs.renew("mail", due, "next")
+        assert jobs.claim(wait=9) is None
+        assert jobs.claim(wait=2, owner="last") and jobs.done("mail", due, "last")
+
+
+@pytest.mark.parametrize("move", [None, False, True])
+def test_a_job_moves_only_if_it_is_told_to(
+    move: bool | None, caplog: pytest.LogCaptureFixture
+) -> None:
+    three = datetime(2026, 1, 2, 3, tzinfo=ZoneInfo("Europe/Berlin"))
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs, name = cluster[Schedule], f"nightly {move}"
+        jobs.every(name, 86_400, first=three)
+        cluster.pass_time(three.replace(month=7, hour=12) - cluster.now)
+        assert jobs.done(name, jobs.claim().due)
+        assert not jobs.every(name, 86_400, first=three, move=move) and name not in caplog.text
+        answers = [jobs.every(name, 86_400, first=three.replace(hour=5), move=move) for _ in "ab"]
+        assert answers == [bool(move), False]
+        assert jobs.all()[0].due == three.replace(month=7, day=3, hour=5 if move else 3)
+        assert caplog.text.count(name) == (move is None)
+
+
+def test_an_overdue_job_stays_due_when_it_moves() -> None:
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs, first = cluster[Schedule], cluster.now
+        jobs.every("sync", 600, first=first)
+        cluster.pass_time(700)
+        assert jobs.every("sync", 600, first=first + timedelta(seconds=60), move=True)
+        assert jobs.claim(wait=1).due == first + timedelta(seconds=660)

@@ -21,6 +21,8 @@ VALUES = {
     "attempt": st.just(1), "attempts": st.integers(1, 2), "limit": st.just(3),
     "amount": st.integers(1, 3), "time": TIMES, "due": TIMES, "first": TIMES,
     "version": st.integers(0, 5), "after": st.integers(0, 3),
+    "delay": st.just(0.0) | SECONDS, "count": st.integers(1, 3), "bodies": st.lists(NAMES),
+    "jobs": st.lists(st.tuples(st.integers(1, 3), st.integers(0, 2))),
     "expected": st.none() | st.integers(0, 3),
 }  # fmt: skip
 
@@ -35,7 +37,7 @@ def test_a_queue_loses_no_job() -> None:
         queue = cluster.node.store.databases.enter
         parts = {name: set(queue(f"queue.{name}").live_keys()) for name in Queue.__annotations__}
         left = parts["jobs"] | parts["failed"]
-        in_line = parts["again"] | parts["taken"]
+        in_line = parts["again"] | parts["taken"] | parts["delay_ends"]
         begun = {id for id in parts["jobs"] if int(id) <= (queue("queue").data.get("begun") or 0)}
         return begun <= in_line <= left and not parts["jobs"] & parts["failed"]
 
@@ -48,6 +50,7 @@ def test_a_schedule_forgets_no_job() -> None:
         runs, asleep, awake = (
             set(schedule(f"schedule.{name}").live_keys()) for name in ("runs", "asleep", "awake")
         )
-        return asleep | awake == runs and not asleep & awake
+        claimed = set(schedule("schedule.claim_owners").live_keys())
+        return asleep | awake == runs and not asleep & awake and claimed <= runs
 
     fuzz(Schedule, values=VALUES, invariant=holds, examples=examples(100))

@@ -1,0 +1,58 @@
+"""Lets the ready-made machines change, although old logs need their code and its fingerprints."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from functools import wraps
+from typing import Any, Final
+
+from pyraft_fast._commands.state.rules import REVISED_READY_WRITES
+from pyraft_fast._legacy import rules
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import Method, Shape
+
+Write = Callable[..., Any]
+
+_OLD_WRITES: Final[dict[Write, Write]] = {}  # by the method that has replaced each
+_NEW_FIELDS: Final[dict[type[Machine], set[str]]] = {}
+
+
+def keep_for_replays(kind: type[Machine], old: type, new_fields: set[str]) -> None:
+    """Let the functions of `old` stand in for a machine's writes where every node runs those.
+
+    `new_fields` are the dicts and indexes that the machine did not have then.
+    """
+    _NEW_FIELDS[kind] = new_fields
+    for name, old_write in inspect.getmembers(old, inspect.isfunction):
+        command = vars(kind)[name]
+        command.method = _choosing(command.method, old_write)
+        _OLD_WRITES[command.method] = old_write
+
+
+def _choosing(write: Write, old_write: Write) -> Write:
+    """The choice is made inside the method, since subclasses and other machines call it too."""
+
+    @wraps(write)
+    def choose(machine: Machine, /, *args: Any, **kwargs: Any) -> Any:
+        store = machine._work.store
+        if store.level < REVISED_READY_WRITES:
+            is_in_plain_handler = store.tracker.handler is not None
+            if store.level < rules.COMPUTED_WRITES or is_in_plain_handler:
+                return old_write(machine, *args, **kwargs)
+        return write(machine, *args, **kwargs)
+
+    return choose
+
+
+def keep_fingerprints(shape: Shape, method: Method) -> None:
+    """Give a write of a ready-made machine, or of its subclass, the fingerprints in old logs."""
+    new_fields = {name for base in shape.kind.__mro__ for name in _NEW_FIELDS.get(base, ())}
+    if not new_fields or not method.is_write:
+        return
+    old_shape = shape._replace(
+        tables={name: forms for name, forms in shape.tables.items() if name not in new_fields},
+        indexes={name: index for name, index in shape.indexes.items() if name not in new_fields},
+    )
+    old_method = method._replace(function=_OLD_WRITES.get(method.function, method.function))
+    shape.known_codes[method.name] = old_shape.codes(old_method)
