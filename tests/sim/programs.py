@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyraft_fast._commands.handler_databases import callers_database
 from pyraft_fast._commands.versions import version
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
@@ -20,10 +21,11 @@ def changed(node: Any, words: Any) -> str:
     return node.data["own"]
 
 
+@callers_database
 @version(2, earlier={1: first})
 def second(node: Any, words: Any) -> str:
     """Version 2, which keeps `first` as version 1."""
-    node.data["own"] = "second " + words[1]
+    node.data.set("own", "second " + words[1], keep_expiry=True)
     return node.data["own"]
 
 
