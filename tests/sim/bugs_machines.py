@@ -69,7 +69,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "unknown-field-dropped",
         "older code stores an item without the fields that it does not know",
-        ("machines._values.unknown_fields:UnknownFields.restored", "if data ==", "if 1 or"),
+        ("machines._values.unknown_fields:UnknownFields.lowered", "if codec.", "if 1 or codec."),
     ),
     bug(
         "parts-without-check",

@@ -14,7 +14,8 @@ import msgspec
 from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values import plain
-from pyraft_fast.machines._values.codecs import ANSWER, ENCODE, STORE, MapCodec, Purpose, Scalar
+from pyraft_fast.machines._values.codecs import MapCodec, Scalar
+from pyraft_fast.machines._values.purpose import ANSWER, ENCODE, STORE, Purpose
 from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType, too_large
 
 SHARED: Final = "root", "codec", "kind", "title", "declared", "traits", "classes", "is_simple"

@@ -1,7 +1,7 @@
 cimport cython
 
 from pyraft_fast._native._keyspace cimport asked, get_untracked
-from pyraft_fast.machines._values.codecs cimport Purpose
+from pyraft_fast.machines._values.purpose cimport Purpose
 from pyraft_fast.machines._values.value_type cimport ValueType
 from pyraft_fast.machines._state.overlay cimport Overlay
 
@@ -97,8 +97,9 @@ cdef class StoreView:
     cpdef remove(self, str name)
     cpdef check_write(self, str name)
     cpdef kept(self, ValueType form, str name, value, before=*)
+    cdef _kept_on_stage(self, ValueType form, str name, value, before)
     @cython.locals(transaction=MachineTransaction, notes=Purpose)
-    cdef _with_unknown(self, ValueType form, str name, stored, value)
+    cdef _note_replaced(self, ValueType form, str name)
     @cython.locals(is_set=bint, form=ValueType)
     cpdef settle(self)
     @cython.locals(changes=dict, deadlines=dict)

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import decimal
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,8 +28,7 @@ from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.views import View
 from pyraft_fast.machines._values.messages import explained
-from pyraft_fast.machines._values.plain import decode
-from pyraft_fast.machines._values.unknown_fields import UnknownFields
+from pyraft_fast.machines._values.unknown_fields import Place, UnknownFields, rewritten
 from pyraft_fast.machines._values.value_type import ValueType, noting
 
 if TYPE_CHECKING:
@@ -171,6 +169,8 @@ class MachineTransaction:
             for view in self.parts:
                 if view.changes or view.deadlines:
                     view.capture(self.captured)
+            if self.has_unknown:
+                self.unknown.report(self.command)
             return
         outdate(self.store)  # a plain handler has called the write
         for view in self.parts:
@@ -180,16 +180,20 @@ class MachineTransaction:
                 else:
                     view.put(view.store)
 
-    def note_unknown(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
-        """The running write has made a value from data that may have fields of another release."""
+    def note_unknown(self, place: Place | None, form: ValueType, data: Any, value: Any) -> None:
+        """The running write has an argument whose data may have fields of another release."""
+        self.track_unknown().note(place, form, data, value)
+
+    def track_unknown(self) -> UnknownFields:
+        """Keep track of the running write's records, since some have unknown fields."""
         if not self.has_unknown:  # the values that it fetched before must not pass for new ones
             self.has_unknown = True
             for view in self.parts:
                 for name in view.held:
                     view.remember(name)
-            for pair in self.fetched:
-                self.unknown.note_plain(*pair)
-        self.unknown.note(place, form, data, value)
+            for form, value in self.fetched:
+                self.unknown.note_plain(form, value)
+        return self.unknown
 
     def overlay_of(self, title: str) -> Overlay:
         """A store with the changes in flight, as the calls on the stage see it."""
@@ -366,7 +370,8 @@ class StoreView:
                 self.refuse_incomplete(f"{self.title}[{name!r}]")  # the default would not be stored
         if self.overlay is not None:
             if notes.has_unknown or (self.transaction.has_unknown and form.classes):
-                self.transaction.note_unknown((self.title, name), form, decode(stored), value)
+                # Decoding it again spares all other writes the bookkeeping.
+                value = self.transaction.track_unknown().fetch((self.title, name), form, stored)
             elif form.is_fixed and form.classes:
                 self.transaction.fetched.append((form, value))
         if not form.is_fixed and not self.transaction.is_snapshot:
@@ -414,8 +419,6 @@ class StoreView:
         """Remove an item that is there."""
         self.check_write(name)
         self.remember(name)
-        if self.transaction.has_unknown:
-            self.transaction.unknown.note_removal((self.title, name))
         if self.transaction.savepoint is not None and (
             name in self.set_names or name in self.changes
         ):
@@ -445,39 +448,43 @@ class StoreView:
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
         """Like `ValueType.keep`, with constraints. Raises a CommandError that names the item."""
         try:
-            stored = form.keep(value, before, self.transaction.is_write)
-            if self.overlay is None:  # not on the stage
-                return stored
-            if form.has_fallbacks and before is not None and form.is_misread(before):
-                stored = form.with_misread(stored, before)
-            return self._with_unknown(form, name, stored, value)
+            if self.overlay is None:
+                return form.keep(value, before, self.transaction.is_write)
+            return self._kept_on_stage(form, name, value, before)
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
                 f"{self.transaction.command} cannot store {self.title}[{name!r}] as {form.title}: "
                 f"{explained(error)}"
             ) from None
 
-    def _with_unknown(self, form: ValueType, name: str, stored: Any, value: Any) -> Any:
-        """Add the fields of other releases to an encoded value; see `unknown_fields`."""
+    def _kept_on_stage(self, form: ValueType, name: str, value: Any, before: Any) -> Any:
+        """Encode a value together with what only other releases can read of it."""
+        if form.classes and before is None and name not in self.removed:
+            self._note_replaced(form, name)
+        if form.classes and self.transaction.has_unknown:
+            place = self.title, name
+            stored = self.transaction.unknown.keep(place, form, value, before, name in self.removed)
+        else:
+            stored = form.keep(value, before, self.transaction.is_write)
+        if form.has_fallbacks and before is not None and form.is_misread(before):
+            return form.with_misread(stored, before, rewritten(form, before))
+        return stored
+
+    def _note_replaced(self, form: ValueType, name: str) -> None:
+        """Look for unknown fields in an item that the write replaces, and need not have fetched."""
         transaction, notes = self.transaction, self.transaction.fetching
-        is_assigned = form.is_fixed or name in self.set_names or name not in self.held
-        if not form.classes or not (is_assigned or transaction.has_unknown):
-            return stored
-        place = None if name in self.removed else (self.title, name)
-        before = (
-            None if place is None or place in transaction.unknown.by_place else self.found(name)
-        )
-        if before is not None:  # the write need not have fetched what it replaces
-            notes.has_unknown = False
-            with suppress(msgspec.ValidationError):
-                old = form.fetch(before, notes)
-                if notes.has_unknown:  # a fetch would have noted it
-                    transaction.unknown.unfetched.add(place)
-                if notes.has_unknown or transaction.has_unknown:
-                    transaction.note_unknown(place, form, decode(before), old)
-        if not transaction.has_unknown:
-            return stored
-        return transaction.unknown.restored(place, form, stored, value)
+        if transaction.has_unknown and (self.title, name) in transaction.unknown.items:
+            return
+        stored = self.found(name)
+        if stored is None:
+            return
+        notes.has_unknown = False
+        try:
+            form.fetch(stored, notes)
+        except msgspec.ValidationError:  # an item that cannot be read can still be replaced
+            return
+        if notes.has_unknown or transaction.has_unknown:
+            transaction.track_unknown().fetch((self.title, name), form, stored)
 
     def settle(self) -> None:
         """Add the held values that have changed to `changes`. Raises CommandError."""

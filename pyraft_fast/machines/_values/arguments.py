@@ -7,32 +7,31 @@ For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has 
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Sequence
 from itertools import chain, repeat
 from typing import Any
 
 import msgspec
 
-from pyraft_fast.machines._values.codecs import (
-    ARGUMENT,
-    CALL,
-    INNER_ARGUMENT,
-    NEW_ARGUMENT,
-    NEW_TEXT,
-)
 from pyraft_fast.machines._values.messages import misfit
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.records import may_assign
+from pyraft_fast.machines._values.purpose import (
+    ARGUMENT,
+    NEW_ARGUMENT,
+    NEW_TEXT,
+    Purpose,
+)
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import PREPARED, ValueType
 
 
 def reading(form: ValueType, what: str) -> Callable[..., Any]:
-    """`form.read` with errors that name the parameter `what`."""
+    """`form.read` with errors that name the parameter `what`, and optionally with `notes`."""
 
-    def read(word: Any, is_typed: bool = False) -> Any:
+    def read(word: Any, is_typed: bool = False, notes: Purpose | None = None) -> Any:
         try:
-            return form.read(word, is_typed)
+            return form.read(word, is_typed) if notes is None else form.parse(word, notes)
         except (msgspec.DecodeError, ValueError) as error:
             raise misfit(form.title, what, word, None if form.is_simple else error) from None
 
@@ -43,11 +42,14 @@ def keeping_unknown(
     read: Callable[..., Any], form: ValueType, note: Callable[..., None]
 ) -> Callable[..., Any]:
     """A `reading` that calls `note` if a Python caller's class has more fields than ours."""
+    notes = ARGUMENT.noting()  # a node runs one write at a time
 
     def read_noting(word: Any, is_typed: bool = False) -> Any:
-        _reset_notes()
-        value = read(word, is_typed)
-        if is_typed and _has_met_unknown():
+        if not is_typed:
+            return read(word)
+        notes.has_unknown = False
+        value = read(word, True, notes)
+        if notes.has_unknown:
             note(None, form, form.data_in(word), value)
         return value
 
@@ -56,20 +58,16 @@ def keeping_unknown(
 
 def has_unknown(read: Callable[..., Any], word: Any) -> bool:
     """Whether a Python caller's class has more fields than ours. Raises CommandError."""
-    _reset_notes()
-    read(word, True)
-    return _has_met_unknown()
+    notes = ARGUMENT.noting()
+    read(word, True, notes)
+    return notes.has_unknown
 
 
-def _reset_notes() -> None:
-    ARGUMENT.has_unknown = INNER_ARGUMENT.has_unknown = NEW_ARGUMENT.has_unknown = False
-    CALL.has_unknown = False
+class _ThreadNotes(threading.local):
+    """The notes on a new argument. The nodes of one process share their intakes."""
 
-
-def _has_met_unknown() -> bool:
-    """Whether an argument may have had unknown fields. Another thread may cause a false alarm."""
-    is_noted = ARGUMENT.has_unknown or INNER_ARGUMENT.has_unknown or NEW_ARGUMENT.has_unknown
-    return is_noted or CALL.has_unknown
+    def __init__(self) -> None:
+        self.purpose = NEW_ARGUMENT.noting()
 
 
 class ArgumentIntake:
@@ -78,16 +76,17 @@ class ArgumentIntake:
     def __init__(self, form: ValueType, what: str) -> None:
         self._form, self._what = form, what
         self._is_checked = form.has_limits or form.traits.has_validators
-        self._has_hooks = any(  # that may set a field to the time of day
-            record.post_init and may_assign(record.cls, record.post_init, set())
-            for record in form.traits.records
-        )
+        self._has_hooks = any(record.post_init for record in form.traits.records)
+        self._notes = _ThreadNotes()
         self.has_checks = self._is_checked or self._has_hooks or form.traits.has_zones
 
     def accept(self, word: Any, is_typed: bool) -> Any:
         """The value in a new word, checked in every way. Raises CommandError."""
+        return self._parse(word, NEW_ARGUMENT if is_typed else NEW_TEXT)
+
+    def _parse(self, word: Any, purpose: Purpose) -> Any:
         try:
-            return self._form.parse(word, NEW_ARGUMENT if is_typed else NEW_TEXT)
+            return self._form.parse(word, purpose)
         except (msgspec.DecodeError, ValueError) as error:
             raise misfit(self._form.title, self._what, word, error) from None
 
@@ -96,22 +95,32 @@ class ArgumentIntake:
         form = self._form
         if form.is_prepared(word):  # its command had to wait, and is admitted again
             return word
-        # Only a prepared word names a time zone, so that no earlier release finds one in the log.
-        varies = (self._has_hooks and not is_typed) or form.traits.has_validators
-        varies = varies or form.lacks_generated(word) or form.names_zone(word)
-        _reset_notes()
-        value = self.accept(word, is_typed) if varies or self._is_checked else None
-        if not varies:
+        if not self._may_vary(word, is_typed):
+            if self._is_checked:
+                self.accept(word, is_typed)
             return word
+        notes = self._notes.purpose
+        notes.has_unknown = False
+        value = self._parse(word, notes if is_typed else NEW_TEXT)
         try:
             data = form.plain(value, not form.traits.takes_bytes)
-            if is_typed and _has_met_unknown():
+            if notes.has_unknown:
                 unknown = UnknownFields()
                 unknown.note(None, form, form.data_in(word), value)
                 data = unknown.restore(None, form, decode(encode(data)), value)
             return data if form.traits.takes_bytes else PREPARED + encode(data)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form.title, self._what, word, error) from None
+
+    def _may_vary(self, word: Any, is_typed: bool) -> bool:
+        """Whether another node, or a second reading, could make another value of a word."""
+        form = self._form
+        if form.traits.has_validators:
+            return True
+        if self._has_hooks and not is_typed:  # a hook may set a field to the time of day
+            return True
+        # Only a prepared word names a time zone, so that no earlier release finds one in the log.
+        return form.lacks_generated(word) or form.names_zone(word)
 
 
 def intake_of(form: ValueType, what: str) -> ArgumentIntake | None:

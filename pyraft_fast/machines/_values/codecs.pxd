@@ -1,15 +1,9 @@
 cimport cython
 
 from pyraft_fast._native._records cimport values_in_order
+from pyraft_fast.machines._values.purpose cimport Purpose
 
 cdef object UNSET, UTC, datetime, Decimal
-
-
-@cython.final
-cdef class Purpose:
-    cdef readonly bint is_stored, is_strict, has_limits, has_zones, is_key, is_call, is_argument
-    cdef readonly bint is_text, is_answer, is_shown, is_local, has_folds, is_converted, is_probe
-    cdef public bint lacks_default, lacks_generated, has_unknown, has_fallback
 
 
 cdef class Codec:
@@ -84,7 +78,8 @@ cdef class RecordCodec(Codec):
     cdef public bint is_array, is_recursive, shows_itself, has_extras
     cdef public object post_init
     cdef object _rebuild, _class
-    cdef bint _is_model, _is_open, _is_renamed
+    cdef bint _is_model, _is_open, _is_renamed, _takes_any_field
+    cdef set _known
     cdef list _slots
     cdef readonly dict stored_names
     cdef dict _blank

@@ -26,7 +26,7 @@ from msgspec import UNSET, ValidationError
 from msgspec import inspect as kinds
 
 from pyraft_fast._native._records import values_in_order
-from pyraft_fast.machines._values import leaves, models, records
+from pyraft_fast.machines._values import leaves, models, notices, records
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 from pyraft_fast.machines._values.plain import (
     decode,
@@ -37,6 +37,19 @@ from pyraft_fast.machines._values.plain import (
     rank,
     to_json,
 )
+from pyraft_fast.machines._values.purpose import (
+    ANSWER,
+    CALL,
+    CONVERTED_CALL,
+    ENCODE,
+    KEY,
+    RETURN,
+    STORE,
+    STORE_LIMITED,
+    Purpose,
+)
+
+__all__ = ["CALL", "CONVERTED_CALL", "ENCODE", "STORE", "STORE_LIMITED", "Purpose"]
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
 GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
@@ -55,46 +68,6 @@ CLASSES: Final = {
 DECIMAL: Final = re.compile(r"-?([0-9]+(\.[0-9]+)?(E[+-][0-9]{1,9})?|Infinity)")  # as `str` has it
 # Where None is the key "null", these strings get one more backslash.
 NULL_LIKE: Final = re.compile(r"\\*null")
-
-
-class Purpose:
-    """The rules of a pass, and what `lift` has noticed. Whoever reads that has its own copy."""
-
-    def __init__(self, *rules: str) -> None:
-        self.is_stored = "stored" in rules  # into or out of the state
-        self.is_strict = "strict" in rules  # types must fit
-        self.has_limits = "limits" in rules  # constraints must hold
-        self.has_zones = "zones" in rules  # times keep the names of their zones
-        self.has_folds = self.has_zones and "no folds" not in rules  # see `leaves.FOLDED`
-        self.is_key = "key" in rules  # equal values get the same spelling
-        self.is_call = "call" in rules  # the data are words of a command
-        self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it
-        self.is_text = "text" in rules  # from a Redis client, so no hook has run yet
-        self.is_answer = "answer" in rules
-        self.is_shown = "shown" in rules  # to a Redis client, as pydantic writes a model
-        self.is_local = "local" in rules  # to a caller in this process, who can share leaves
-        self.is_converted = "converted" in rules  # parts of the value may be data already
-        self.is_probe = "probe" in rules  # it ends before the first default factory would run
-        self.lacks_default = self.lacks_generated = self.has_unknown = self.has_fallback = False
-
-
-ENCODE: Final = Purpose("stored", "zones")  # and fetch
-STORE: Final = Purpose("stored", "zones", "strict")
-STORE_LIMITED: Final = Purpose("stored", "zones", "strict", "limits")
-KEY: Final = Purpose("key")
-CALL: Final = Purpose("call", "zones")
-CALL_WITH_OFFSETS: Final = Purpose("call")
-CONVERTED_CALL: Final = Purpose("call", "zones", "converted")
-ARGUMENT: Final = Purpose("call", "argument")
-TEXT: Final = Purpose("call", "argument", "text")
-# The same before the log, and inside a value that pydantic checks as a whole.
-NEW_ARGUMENT: Final = Purpose("call", "argument", "zones", "limits")
-NEW_TEXT: Final = Purpose("call", "argument", "zones", "limits", "text")
-INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
-ANSWER: Final = Purpose("answer")
-RETURN: Final = Purpose("answer", "zones")
-HAND_OVER: Final = Purpose("answer", "zones", "local")
-SHOW: Final = Purpose("answer", "shown")
 
 
 def inside(error: Exception, step: str) -> ValidationError:
@@ -245,7 +218,7 @@ class Scalar(Codec):
             if type(back) is Decimal and back.is_nan():  # from a float or a text
                 raise TypeError(DECIMAL_NAN)
             if type(back) is str and not isinstance(value, str):
-                records.warn_as_text(kind.__name__)
+                notices.warn_as_text(kind.__name__)
         return plain(data) if purpose.is_local else data
 
     def fits(self, value: Any) -> bool:
@@ -276,7 +249,7 @@ class Scalar(Codec):
                     return Decimal(data)
         if purpose.is_stored:
             value = (self._decode_strictly if purpose.is_strict else self._decode)(encode(data))
-            if self._members and isinstance(value, Enum) and value.value != data:
+            if purpose.takes_notes and isinstance(value, Enum) and value.value != data:
                 purpose.has_fallback = True  # from its `_missing_`
             return value
         return msgspec.convert(data, self.hint, strict=False)
@@ -538,6 +511,7 @@ class RecordCodec(Codec):
         self.cls, self._rebuild = cls, rebuild
         self._class: Any = dict if issubclass(cls, dict) else cls  # of the values
         self._is_model = models.is_model(cls)
+        self._takes_any_field = self._is_model and cls.model_config.get("extra") == "allow"
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
         self.post_init: Any = None
@@ -549,6 +523,7 @@ class RecordCodec(Codec):
         self.fields = [(field, codec.bare) for field, codec in fields]
         self._slots = [Slot(field, codec) for field, codec in fields]
         self._names = tuple([field.name for field, _ in fields])
+        self._known = {TAG, GIVEN, *self.tag, *[field.stored_name for field, _ in fields]}
         self._blank = dict.fromkeys(self._names)
         self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
         self.stored_names = {one.own_name: one.stored_name for one, _ in fields if one.own_name}
@@ -569,7 +544,7 @@ class RecordCodec(Codec):
             raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
         if self.is_array and purpose.is_strict and isinstance(value, (tuple, list)):
             extra = range(len(self.tag) + len(self._slots), len(value))
-            records.warn_undeclared(self.cls, {f"[{at}]" for at in extra})
+            notices.warn_undeclared(self.cls, {f"[{at}]" for at in extra})
         is_named = isinstance(value, dict) or models.is_record(type(value))
         if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
             value = self._lower_by_name(value, purpose)
@@ -630,7 +605,7 @@ class RecordCodec(Codec):
                 f"{self.cls.__name__} has {lacking[0]!r}: make one of the declared class from it"
             )
         if unused and not self.has_extras:
-            records.warn_undeclared(self.cls, unused)
+            notices.warn_undeclared(self.cls, unused)
         return given
 
     def lower_fields(self, value: Any, purpose: Purpose) -> Any:
@@ -655,13 +630,15 @@ class RecordCodec(Codec):
                 check(value)
         is_kept = purpose.is_strict or purpose.is_call
         if self._class is dict and is_kept and len(value) > len(data):
-            records.warn_undeclared(self.cls, value.keys() - self._blank.keys())
+            notices.warn_undeclared(self.cls, value.keys() - self._blank.keys())
         elif self._is_open and is_kept and len(value.__dict__) > len(self._slots):
-            records.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
+            notices.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default
             return self.lower(self.lift(decode(encode(data)), STORE), purpose)
+        if purpose.carrier is not None:
+            purpose.carrier.lowered(self, value, data)
         return tuple(data.values()) if self.is_array else data
 
     def fits(self, value: Any) -> bool:
@@ -699,6 +676,15 @@ class RecordCodec(Codec):
         names = [*self.tag, *[field.stored_name for field, _ in self.fields]]
         return dict(zip(names, data, strict=False))
 
+    def unknown_in(self, data: Any) -> dict[Any, Any]:
+        """What decoded data have besides the fields, by name or by position."""
+        if self.is_array:
+            count = len(self.tag) + len(self._slots)
+            return dict(enumerate(data[count:], count))
+        if self._takes_any_field:
+            return {}
+        return {name: item for name, item in data.items() if name not in self._known}
+
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if purpose.is_argument:
             return self.lift_argument(data, purpose)
@@ -706,13 +692,16 @@ class RecordCodec(Codec):
         made = fields if self._rebuild is None else self._rebuild(fields)
         if purpose.is_strict and self.post_init is not None:
             records.check_struct(made)
+        if purpose.carrier is not None:
+            # `_lift_fields` reuses only the data that have exactly the known fields.
+            purpose.carrier.lifted(self, made, {} if fields is data else self.unknown_in(data))
         return self.lift_extras(made, data) if self.has_extras or purpose.is_call else made
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         """The same for an argument, which the class may refuse."""
         made, given = self.make(self.lift_fields(data, purpose)), self.by_name(data)
         if purpose.is_text:
-            records.warn_unconverted(self.cls)
+            notices.warn_unconverted(self.cls)
         for name, tag in self.tag.items():
             if given.get(name, tag) != tag:
                 raise ValidationError(f"Invalid value {given[name]!r:.100} - at `$.{name}`")
@@ -761,8 +750,8 @@ class RecordCodec(Codec):
             if value is not items[at] or fields is not given:
                 fields[slot.name] = value
             known += 1
-        if len(data) > known and len(data) > known + (TAG in given) + (GIVEN in given):
-            purpose.has_unknown = True
+        if len(data) > known and purpose.takes_notes and not self._takes_any_field:
+            purpose.has_unknown |= len(data) > known + (TAG in given) + (GIVEN in given)
         return fields
 
     def _with_stored_names(self, given: dict[str, Any], is_text: bool = False) -> dict[str, Any]:
@@ -774,12 +763,13 @@ class RecordCodec(Codec):
 
 
 def _fill(fields: dict[str, Any], field: Any, purpose: Purpose) -> None:
-    purpose.lacks_default |= field.has_default
-    purpose.lacks_generated |= field.is_generated
+    if purpose.takes_notes:
+        purpose.lacks_default |= field.has_default
+        purpose.lacks_generated |= field.is_generated
     if field.is_required or (field.is_generated and purpose.is_probe):
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
     if purpose.is_answer and field.has_default:
-        records.warn_lacking(field.name)
+        notices.warn_lacking(field.name)
     if field.missing is not UNSET and not (purpose.is_text and field.default):
         fields[field.name] = copy.deepcopy(field.missing)
     elif field.default is None:

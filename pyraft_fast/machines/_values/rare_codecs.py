@@ -15,24 +15,21 @@ import msgspec
 from msgspec import ValidationError
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines._values import models, records
+from pyraft_fast.machines._values import hooks, models, notices, records
 from pyraft_fast.machines._values.codecs import (
     GIVEN,
-    INNER_ARGUMENT,
-    SHOW,
-    STORE,
     TAG,
     Anything,
     Choice,
     Codec,
     ItemsCodec,
     MapCodec,
-    Purpose,
     RecordCodec,
     Scalar,
     TupleCodec,
 )
 from pyraft_fast.machines._values.plain import decode, encode, plain
+from pyraft_fast.machines._values.purpose import INNER_ARGUMENT, SHOW, STORE, Purpose
 
 MAXLEN: Final = "@maxlen"  # in the first element of a deque that has one
 EXTRAS: Final = Anything(Any)
@@ -191,7 +188,7 @@ class PydanticCodec(RecordCodec):
         is_instance = names <= self.by_name(data).keys() or self.takes_stored_names(purpose)
         if purpose.is_text or not is_instance:
             return self._validated(data)
-        fields = self.lift_fields(data, INNER_ARGUMENT)
+        fields = purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)
         made = self.make(fields)
         models.check(made, fields)
         return made
@@ -225,7 +222,9 @@ class Model(PydanticCodec):
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         if not (isinstance(data, dict) and GIVEN in data):
             return self._validated(data)
-        made = self.lift_extras(self.make(self.lift_fields(data, INNER_ARGUMENT)), data)
+        made = self.lift_extras(
+            self.make(purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)), data
+        )
         models.check(made, {**vars(made), **(made.model_extra or {})})
         return made
 
@@ -249,8 +248,8 @@ class Model(PydanticCodec):
             try:
                 derived.model_post_init(None)
             except Exception as error:  # it checks new values, not stored ones
-                records.warn_underived(self.cls, error)
-            private = records.point_back(derived.__pydantic_private__, copies, self.cls.__module__)
+                notices.warn_underived(self.cls, error)
+            private = hooks.point_back(derived.__pydantic_private__, copies, self.cls.__module__)
             object.__setattr__(made, "__pydantic_private__", private)
         return made
 

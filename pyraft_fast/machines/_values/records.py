@@ -5,14 +5,11 @@ from __future__ import annotations
 import builtins
 import copy
 import dataclasses
-import dis
 import inspect
-import operator
-import traceback
-from collections import Counter, OrderedDict, abc, defaultdict, deque
+from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
-from functools import cache, partial
+from functools import partial
 from typing import (
     Any,
     Final,
@@ -22,13 +19,11 @@ from typing import (
     get_origin,
     get_type_hints,
 )
-from weakref import WeakSet
 
 import msgspec
 
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._records import ModelMaker, new_object
-from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values import hooks, models, notices
 from pyraft_fast.machines._values.stored import Stored
 
 COLLECTIONS: Final = {
@@ -42,10 +37,6 @@ CONSTANT_FACTORIES: Final = (
     list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool, Decimal, deque,
     Counter, defaultdict,
 )  # fmt: skip
-DERIVED_DEPTH_MAX: Final = 5  # containers around a reference to a field; this also ends cycles
-_WARNED: Final[WeakSet[Any]] = WeakSet()
-_UNDERIVED: Final[WeakSet[Any]] = WeakSet()
-logger = get_logger(__name__)
 
 
 class RecordField(NamedTuple):
@@ -189,7 +180,9 @@ def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
         checks.append(check_struct)
     for name, shared in vars(cls).items() if dataclasses.is_dataclass(cls) else ():
         if type(shared) in (list, dict, set) and not (shared or name[0] == "_"):
-            warn_undeclared(cls, {name} - {*cls.__dataclass_fields__})  # as after `pax = []`
+            notices.warn_undeclared(
+                cls, {name} - {*cls.__dataclass_fields__}
+            )  # as after `pax = []`
     if constants := _constants_of(cls):
         checks.append(partial(_check_constants, constants))
     return tuple(checks)
@@ -245,50 +238,6 @@ def own_attributes(value: Any) -> set[str]:
     }  # fmt: skip
 
 
-def warn_undeclared(cls: Any, names: set[Any]) -> None:
-    """These are not refused, because programs may rely on a record's type to strip them."""
-    if names and cls not in _WARNED:
-        _WARNED.add(cls)
-        name = min(names, key=str)
-        logger.warning("%s does not declare %.100r, so that is not stored", cls.__name__, name)
-
-
-def warn_underived(cls: Any, error: Exception) -> None:
-    """The record is served all the same, since nobody could repair one that cannot be loaded."""
-    if cls not in _UNDERIVED:
-        _UNDERIVED.add(cls)
-        logger.warning(
-            "the post-init hook of %s raised %.200r for a stored value, which lacks the attributes "
-            "that it sets after that: set them first, or make them properties", cls.__name__, error,
-        )  # fmt: skip
-
-
-@cache
-def warn_as_text(kind: str) -> None:
-    """This is not refused, because programs may rely on a `str` field to spell out a UUID."""
-    logger.warning("a %s is stored where str is declared, and comes back as text", kind)
-
-
-@cache
-def warn_unconverted(cls: Any) -> None:
-    """They are not run, because the clients of a released program may send converted values."""
-    if any(field.converter for field in getattr(cls, "__attrs_attrs__", ())):
-        logger.warning(
-            "a Redis client has sent a %s, for which the converters of attrs do not run: it must "
-            "send converted values", cls.__name__,
-        )  # fmt: skip
-
-
-@cache
-def warn_lacking(name: str) -> None:
-    """This is not refused, because a client may be upgraded before the field is ever stored."""
-    logger.warning(
-        "an answer lacks the field %r, which gets its default. If the node runs an older release "
-        "than this caller, the stored value may differ, and saving the record would overwrite it: "
-        "upgrade the nodes first", name,
-    )  # fmt: skip
-
-
 def hides_fields(cls: Any) -> bool:
     """Whether a class has its own idea of what Redis clients see of it."""
     is_private = any(field.name[0] == "_" for field in getattr(cls, "__attrs_attrs__", ()))
@@ -309,77 +258,14 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     if issubclass(cls, dict):
         return None
     if issubclass(cls, msgspec.Struct) and hook:
-        return partial(_rebuild_struct, cls)
+        return partial(hooks.rebuild_struct, cls)
     if issubclass(cls, tuple):  # a subclass may have a `__new__` that changes its arguments
         return lambda fields: tuple.__new__(cls, fields.values())
     if issubclass(cls, msgspec.Struct):
         return lambda fields: cls(**fields)
-    is_derived = hook and may_assign(cls, hook, {*names})
-    return partial(_rebuild_derived, cls, hook) if is_derived else partial(new_object, cls)
-
-
-def may_assign(cls: Any, hook: Any, fields: set[str]) -> bool:
-    """Whether a hook may set attributes other than `fields`, by itself or through a method."""
-    return not hasattr(hook, "__code__") or any(
-        step.opname == "STORE_ATTR" or step.argval in ("setattr", "vars", *dir(cls))
-        for step in dis.get_instructions(hook)
-        if step.opcode in dis.hasname and step.argval not in fields
-    )
-
-
-def _rebuild_derived(cls: Any, derive: Any, fields: dict[str, Any]) -> Any:
-    """Attributes that are not fields are not stored. The hook derives them from a copy."""
-    copies: dict[int, Any] = {}
-    made = new_object(cls, copy.deepcopy(fields, copies))
-    try:
-        derive(made)
-    except Exception as error:  # it checks new values, not stored ones
-        warn_underived(cls, error)
-    for name, value in fields.items():
-        object.__setattr__(made, name, value)
-    attributes = getattr(made, "__dict__", {})
-    derived = {name: attributes[name] for name in attributes.keys() - fields.keys()}
-    attributes.update(point_back(derived, copies, cls.__module__))
-    return made
-
-
-def point_back(derived: Any, copies: dict[int, Any], module: str) -> Any:
-    """Let what a hook has derived from copies refer to their originals; `copies` is the memo.
-
-    Otherwise `course.by_name["ann"].paid += 5` would change a copy of `course.climbers[0]`.
-    Containers and instances of the classes in `module` are changed in place.
-    """
-    replaced = {id(copies[id(one)]): one for one in copies.get(id(copies), ())}
-
-    def visit(value: Any, depth: int) -> Any:
-        if id(value) in replaced or not depth:
-            return replaced.get(id(value), value)
-        if type(value) is tuple:
-            items = tuple(visit(item, depth - 1) for item in value)
-            return value if all(map(operator.is_, items, value)) else items
-        parts = getattr(value, "__dict__", value) if type(value).__module__ == module else value
-        if type(parts) in (dict, defaultdict, OrderedDict, list, deque):
-            for at, item in [*(parts.items() if isinstance(parts, dict) else enumerate(parts))]:
-                if (found := visit(item, depth - 1)) is not item:
-                    parts[at] = found
-        return value
-
-    return visit(derived, DERIVED_DEPTH_MAX) if len(replaced) > 1 else derived
-
-
-def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
-    """A struct cannot be made without its hook, which may refuse what it once accepted."""
-    try:
-        made = cls(**copy.deepcopy(fields))
-    except Exception as error:  # as for a date that must lie ahead; the hook's frame has the object
-        frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
-        found = (one for frame in frames for one in frame.f_locals.values() if type(one) is cls)
-        if (made := copy.copy(next(found, None))) is None:
-            raise
-    assign = msgspec.structs.force_setattr if is_frozen(cls) else setattr
-    for name, value in fields.items():
-        assign(made, name, value)
-    return made
+    if hook:
+        return partial(hooks.rebuild_derived, cls, hook)
+    return partial(new_object, cls)
 
 
 def underlying(hint: Any) -> Any:

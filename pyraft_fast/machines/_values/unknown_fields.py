@@ -1,314 +1,243 @@
 """Keeps the fields that another release has stored, and that this one does not know.
 
-Release 2 adds `note` to `Order`, and release 1 still runs on the leader, or is deployed again. When
-it ships an order, the note must stay. So a write remembers such fields for each object that it
-fetches. An object that it stores gets those of the first of these that exists:
+Release 2 adds `note` to `Order`, and is rolled back. When release 1 ships an order, the note must
+stay, like a column under an ORM. So a record that a write stores gets the unknown fields of:
 
-1. the same object, even if that had none;
-2. for a whole item, the one that it replaces, as the columns of a row outlast an UPDATE, unless
-   the write never fetched that one, and has plainly copied another;
-3. an object of its class with equal known fields, which the value no longer has, as after a copy.
-   If there are several, it must be part of the original of the record around it, or be of the same
-   item, or share its very strings while the next one with other unknown fields does not. An item
-   that stays in its dict is not taken for the original of one with only flags and small numbers;
-4. an equal object that the value still has, if the two share their very strings.
+1. the same object, if the write has fetched it, even if it had none;
+2. otherwise, for a whole item, the item that had its key;
+3. otherwise, the fetched record that it equals, unless it equals several that disagree on them.
 
-Its position in a list counts for nothing. If Ann leaves, Bob must not inherit her `is_admin`.
+Only the first is certain. So a write that has met such fields, and stores a new record of that
+class, is logged. Positions count for nothing: if Ann leaves a list, Bob must not get her
+`is_admin`.
+
+The codecs call `lifted` and `lowered` for each record of an item. Nothing is put into the program's
+objects, or `Order(**vars(order))` would fail.
 """
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict, defaultdict
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
-from enum import Enum
-from functools import cache
-from operator import is_
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from msgspec import ValidationError
 
 from pyraft_fast._loggers import get_logger
-from pyraft_fast.machines._values.codecs import (
-    ENCODE,
-    GIVEN,
-    TAG,
-    Choice,
-    Codec,
-    ItemsCodec,
-    MapCodec,
-    RecordCodec,
-    TupleCodec,
-)
+from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.rare_codecs import Tagged
+from pyraft_fast.machines._values.purpose import ENCODE, STORE_LIMITED
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._values.walk import Record, records_in
+
+__all__ = ["Place", "Record", "UnknownFields", "records_in", "rewritten"]
 
 logger = get_logger(__name__)
 
-SMALL_MAX: Final = 100
+Place: TypeAlias = tuple[str, str]  # a store's title and an item's name
+FieldName: TypeAlias = str | int  # a position, in a record that is stored like a tuple
+Fields: TypeAlias = dict[FieldName, Any]
+Original: TypeAlias = tuple[RecordCodec, Any, Fields]  # a fetched record with its unknown fields
+NOT_STORABLE: Final = (ValidationError, TypeError, ValueError, OverflowError)
+# What has become of an unknown field in a new record.
+LOST: Final = "lacks"
+FROM_KEY: Final = "takes from the item that it replaces"
+FROM_EQUAL: Final = "takes from an equal record"
 
 
-class Record(NamedTuple):
-    """An object with fields inside a value. `path` leads to it, as in ".lines[]"."""
+class Notice(NamedTuple):
+    """One kind of line for the log."""
 
-    path: str
-    codec: RecordCodec
-    data: Any
+    title: str
+    class_name: str
+    field: FieldName
+    outcome: str
+
+
+class Item(NamedTuple):
+    """An item that a write has fetched."""
+
+    form: ValueType
+    stored: bytes
     value: Any
-    parent: Any = None  # the record that contains it
-
-    @property
-    def unknown(self) -> dict[Any, Any]:
-        """What its data have besides its fields."""
-        known = [*self.codec.tag, *(field.stored_name for field, _ in self.codec.fields)]
-        if self.codec.is_array:  # such as a NamedTuple
-            return dict(enumerate(self.data[len(known) :], len(known)))
-        if getattr(self.value, "__pydantic_extra__", None) is not None:
-            return {}
-        return {name: item for name, item in self.data.items() if name not in (*known, TAG, GIVEN)}
-
-    @property
-    def contents(self) -> tuple[Any, bytes]:
-        """The same for records whose class and known fields are equal."""
-        return self.codec.cls, encode(self.codec.lower(self.value, ENCODE))
-
-    @property
-    def texts(self) -> Iterator[str]:
-        """The strings in its known fields."""
-        return (it for it in _leaves(self.codec.lower(self.value, ENCODE)) if type(it) is str)
-
-    @property
-    def is_commonplace(self) -> bool:
-        """Whether its known fields could well be equal by chance."""
-        return all(map(_is_commonplace, _leaves(self.codec.lower(self.value, ENCODE))))
-
-    def is_dropped(self, name: str, paths: set[str]) -> bool:
-        """Whether one of these paths names its field. In a recursive class, any depth counts."""
-        if self.codec.is_recursive:
-            starts = (path.rpartition(".") for path in paths)
-            return any(last == name and self.path.startswith(start) for start, _, last in starts)
-        return f"{self.path}.{name}" in paths
-
-    def is_original_of(self, other: Record) -> bool:
-        """Like `may_be_copied_to`, with a string as evidence.
-
-        It must be one that no other fetch gives, unlike a single character or the tag in a union.
-        """
-        if not any(map(is_, self.texts, other.texts)) or not self.may_be_copied_to(other):
-            return False
-        again = other._replace(value=other.codec.lift(decode(other.contents[1]), ENCODE))
-        texts = zip(self.texts, other.texts, again.texts, strict=False)
-        return any(ours is theirs and ours is not fresh for ours, theirs, fresh in texts)
-
-    def may_be_copied_to(self, other: Record) -> bool:
-        """A copy has the very same strings. So a new `Plan("free")` is no copy of Ann's."""
-        texts = [one.texts for one in (self, self, other)]
-        # `lower` makes some strings anew each time, such as that of a path.
-        return all(
-            ours is theirs or ours is not again for ours, again, theirs in zip(*texts, strict=False)
-        )
-
-
-def _leaves(data: Any) -> Iterator[Any]:
-    if isinstance(data, dict | list | tuple):
-        for part in data.values() if isinstance(data, dict) else data:
-            yield from _leaves(part)
-    else:
-        yield data
-
-
-def _is_commonplace(leaf: Any) -> bool:
-    is_small = isinstance(leaf, int) and abs(leaf) <= SMALL_MAX
-    return is_small or not leaf or isinstance(leaf, Enum)
 
 
 class UnknownFields:
-    """The fields of another release in the values that one write has fetched.
-
-    A `place` is a store's title and an item's name, or None for an argument.
-    """
+    """The unknown fields in the values that one write has fetched."""
 
     def __init__(self) -> None:
-        self.losses: dict[str, int] = defaultdict(int)  # by the path of the field
+        self._encoding = ENCODE.noting(self)
+        self._storing = STORE_LIMITED.noting(self)
+        self._counts: Counter[tuple[str, Notice]] = Counter()  # by command; it outlasts the write
         self.clear()
 
     def clear(self) -> None:
-        """The write has ended."""
-        self.by_place: dict[Any, list[Record]] = {}
-        self.unfetched: set[Any] = set()  # the places that the write has only assigned to
-        self._by_object: dict[int, Record] = {}
-        self._by_contents: dict[Any, list[Record]] = defaultdict(list)
-        # The removed items whose unknown fields no other has got, by class and object.
-        self._removed: dict[Any, OrderedDict[int, tuple[Any, Record]]] = defaultdict(OrderedDict)
-        self._places: dict[int, Any] = {}  # of the items with unknown fields that stay, by object
-        self._as_fetched: list[tuple[Record, Any]] = []  # with contents that may have changed since
-        self._storing: list[Record] = []  # the objects of the value in `restore`
-        self._twins: Counter[Any] = Counter()  # the same by parent and contents, once needed
+        """Forget the write that has ended."""
+        self.items: dict[Place, Item] = {}
+        self.met: dict[Place, set[FieldName]] = {}  # the items that have unknown fields
+        self._originals: dict[int, Original] = {}  # by the id of the record
+        self._names: dict[type, set[FieldName]] = {}  # of the unknown fields of each class
+        self._notices: dict[Notice, str] = {}  # each with the first item that it concerns
+        # Originals are encoded for comparison only when a new record needs that.
+        self._by_contents: dict[tuple[type, bytes], Fields | None] = {}
+        self._unlisted: list[Original] = []
+        self._unlisted_items: list[Item] = []
+        # The item of the running pass, and the one whose key it takes.
+        self._place: Place | None = None
+        self._value: Any = None
+        self._replaced: Item | None = None
 
-    def note(self, place: Any, form: ValueType, data: Any, value: Any) -> None:
-        """Remember the objects in a value that was just made from these decoded data."""
-        records = [*records_in(form.codec, data, value)]
-        if place is not None:
-            self.by_place[place] = records
-            if records and not records[0].path and records[0].unknown:
-                self._places[id(value)] = place
-        for record in records:
-            self._by_object[id(record.value)] = record
-            self._by_contents[contents := record.contents].append(record)
-            self._as_fetched.append((record, contents))
+    # Fetching
 
-    def note_removal(self, place: Any) -> None:
-        """`done[id] = replace(todo.pop(id), ...)` looks like a new item, so it is only logged."""
-        for record in self.by_place.get(place, [])[:1]:
-            if self._places.pop(id(record.value), None):
-                self._removed[record.codec.cls][id(record.value)] = place, record
+    def fetch(self, place: Place, form: ValueType, stored: bytes) -> Any:
+        """Decode an item, and remember its records. Raises ValidationError."""
+        self._place = place
+        item = Item(form, stored, form.fetch(stored, self._encoding))
+        self.items[place] = item
+        self._unlisted_items.append(item)
+        return item.value
 
-    def _alike(self, record: Record) -> list[Record]:
-        """The objects with its contents. Its original may have been changed before the copy."""
-        if (wanted := record.contents) not in self._by_contents:
-            pending, self._as_fetched = self._as_fetched, []
-            for one, fetched in pending:
-                with suppress(ValidationError, TypeError, ValueError, OverflowError):  # not valid
-                    if (contents := one.contents) != fetched:
-                        self._by_contents[contents].append(one)
-        return self._by_contents.get(wanted, [])
+    def note(self, place: Place | None, form: ValueType, data: Any, value: Any) -> None:
+        """Remember the records of a value that was made from these data, such as an argument."""
+        self._place = place
+        for record in records_in(form.codec, data, value):
+            self.lifted(record.codec, record.value, record.unknown)
 
     def note_plain(self, form: ValueType, value: Any) -> None:
-        """Remember the objects of a value that had no unknown fields, and may have changed."""
-        with suppress(ValidationError, TypeError, ValueError, OverflowError):  # not valid yet
-            self.note(None, form, decode(form.keep(value)), value)
+        """Remember the records of a value that had no unknown fields, and may have changed."""
+        with suppress(*NOT_STORABLE):  # the write may still put it right
+            self.note(None, form, decode(encode(form.root.lower(value, ENCODE))), value)
 
-    def restore(self, place: Any, form: ValueType, data: Any, value: Any) -> Any:
-        """Add unknown fields to the decoded data of a value that replaces the one at `place`."""
-        records, before = [*records_in(form.codec, data, value)], self.by_place.get(place, [])
-        taken, new = {id(record.value) for record in records}, set()
-        sources: dict[int, Record | None] = {}
-        self._storing, self._twins = records, Counter()
-        for record in records:
-            source = sources[id(record)] = self._by_object.get(id(record.value)) or self._source(
-                record, sources.get(id(record.parent)), before, taken, place in self.unfetched
-            )
-            removed = self._removed[record.codec.cls]
-            if source is None:
-                new.add(record.path)
-                if removed and not record.path:
-                    self._count_losses(*removed.popitem(last=False)[1])
-                continue
-            removed.pop(id(source.value), None)
-            taken.add(id(source.value))
-            for name, item in source.unknown.items():
-                if isinstance(record.data, list):
-                    record.data.extend([item] * (name == len(record.data)))
-                elif not record.is_dropped(name, form.traits.dropped):
-                    record.data.setdefault(name, item)
-        for record in before if new else ():
-            if record.path in new and id(record.value) not in taken:
-                self._count_losses(place, record)
+    def lifted(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
+        """Remember one record."""
+        original = self._originals[id(record)] = codec, record, unknown
+        self._unlisted.append(original)
+        if unknown:
+            self._names.setdefault(codec.cls, set()).update(unknown)
+            if self._place is not None:
+                self.met.setdefault(self._place, set()).update(unknown)
+
+    def paths(self, place: Place) -> Iterator[str]:
+        """The unknown fields of an item in `met`, such as ".lines[].discount" or "[2]"."""
+        form, stored, _ = self.items[place]
+        for record in records_in(form.codec, decode(stored), form.fetch(stored)):
+            for name in record.unknown:
+                yield f"{record.path}[{name}]" if record.codec.is_array else f"{record.path}.{name}"
+
+    # Storing
+
+    def keep(self, place: Place, form: ValueType, value: Any, before: Any, is_new: bool) -> bytes:
+        """Like `ValueType.keep`, with unknown fields. `is_new` if the write has removed the key."""
+        self._place, self._value = place, value
+        self._replaced = None if is_new else self.items.get(place)
+        stored = form.encoded(value, before, self._storing, self._encoding)
+        return _without_dropped(form, stored)
+
+    def restore(self, place: Place | None, form: ValueType, data: Any, value: Any) -> Any:
+        """Add the unknown fields to the decoded data of an argument, and return those."""
+        self._place, self._replaced = place, None
+        for record in [*records_in(form.codec, data, value)]:
+            fields = record.codec.by_name(record.data)
+            self.lowered(record.codec, record.value, fields)
+            if record.codec.is_array:
+                record.data[:] = fields.values()
         return data
 
-    def _source(
-        self, record: Record, parent: Record | None, before: list[Record], taken: set[int],
-        is_unfetched: bool,
-    ) -> Record | None:  # fmt: skip
-        """The object whose unknown fields a new one gets.
-
-        `parent` is the source of the record that contains it. `before` are those of the same place.
-        """
-        is_item = before and not (record.path or before[0].path)
-        alike = self._alike(record)
-        if is_item and before[0].codec.cls is record.codec.cls:
-            is_copy = is_unfetched and len(alike) == 1 and alike[0].is_original_of(record)
-            return alike[0] if is_copy else before[0]
-        free, own = [one for one in alike if id(one.value) not in taken], {*map(id, before)}
-        near = [one for one in free if parent is not None and one.parent is parent]
-        if near := near or [one for one in free if id(one) in own]:
-            if not self._has_lost_twin(record, near, alike):
-                return near[0]
-            free = near
-        if not free:  # as after `parcels.append(copy(parcels[0]))`
-            free = [one for one in alike if one.unknown and one.is_original_of(record)]
-        copied = next((one for one in free if one.may_be_copied_to(record)), None)
-        rival = copied and next((one for one in free if one.data != copied.data), None)
-        if copied is None or (rival and rival.may_be_copied_to(record)):
-            return None
-        place = self._places.get(id(copied.value))
-        if place and record.is_commonplace:
-            _warn_unsure(record.codec.cls.__name__, place[0])
-            return None
-        return copied
-
-    def _has_lost_twin(self, record: Record, near: list[Record], alike: list[Record]) -> bool:
-        """Whether one of several equal records is gone, so that their order tells nothing."""
-        if all(one.data == near[0].data for one in near):
-            return False
-        self._twins = self._twins or Counter((id(it.parent), it.contents) for it in self._storing)
-        fetched = sum(one.parent is near[0].parent for one in alike)
-        return self._twins[id(record.parent), record.contents] < fetched
-
-    def _count_losses(self, place: Any, record: Record) -> None:
-        for name in record.unknown:
-            path = f"{place[0]}{record.path}.{name}"
-            count = self.losses[path] = self.losses[path] + 1
-            if count & (count - 1) == 0:
-                logger.warning(
-                    "a write has replaced a %s in %s[%r], and has lost the field %r, which this "
-                    "release does not know (%d so far); to keep it, change the object in place",
-                    record.codec.cls.__name__, *place, name, count,
-                )  # fmt: skip
-
-    def restored(self, place: Any, form: ValueType, stored: bytes, value: Any) -> bytes:
-        """Like `restore`, for a value that was just encoded as `stored`."""
-        data = self.restore(place, form, decode(stored), value)
-        return stored if data == decode(stored) else encode(data)
-
-
-@cache
-def _warn_unsure(kind: str, title: str) -> None:
-    logger.warning(
-        "a write has stored a %s that equals an item of %s; if it is a copy, it lacks the fields "
-        "that this release does not know", kind, title,
-    )  # fmt: skip
-
-
-def records_in(
-    codec: Codec, data: Any, value: Any, path: str = "", parent: Record | None = None
-) -> Iterator[Record]:
-    """Walk decoded data and their value side by side, and yield each object with fields."""
-    inner: Any = ()
-    if isinstance(codec, Tagged):  # only the data are a pair of name and value
-        if isinstance(pair := codec.member(data), TupleCodec):
-            inner = [("[1]", pair.items[1], data[1], value)]
-    elif isinstance(codec, Choice):
-        inner = [("", codec.member(data), data, value)]
-    elif isinstance(codec, RecordCodec):
-        if not isinstance(data, list | tuple if codec.is_array else dict):  # pydantic has read it
+    def lowered(self, codec: RecordCodec, record: Any, data: dict[Any, Any]) -> None:
+        """Add a record's unknown fields to the data of its known ones."""
+        if codec.cls not in self._names:
             return
-        yield (parent := Record(path, codec, data, value, parent))
-        fields, get = codec.by_name(data), dict.get if isinstance(value, dict) else getattr
-        inner = [
-            (
-                f".{field.stored_name}",
-                child,
-                fields[field.stored_name],
-                get(value, field.name, None),
-            )
-            for field, child in codec.fields
-            if field.stored_name in fields
-        ]
-    elif isinstance(codec, MapCodec):
-        pairs = zip(data.values(), value.values(), strict=False)
-        inner = (("[]", codec.item, *pair) for pair in pairs)
-    elif isinstance(codec, TupleCodec):
-        steps = [f"[{at}]" for at in range(len(data))]
-        inner = zip(steps, codec.items, data, value, strict=False)
-    elif isinstance(codec, ItemsCodec):
-        data = codec.elements(data)
-        if isinstance(value, (set, frozenset)):  # stored in another order
-            members = {item: item for item in value}
-            copies = decode(encode(data))  # `lift` may reuse its data
-            value = [members.get(codec.item.lift(item, ENCODE)) for item in copies]
-        inner = (("[]", codec.item, *pair) for pair in zip(data, value, strict=False))
-    for step, child, part, item in inner:
-        if isinstance(part, (dict, list)) and item is not None:
-            yield from records_in(child, part, item, path + step, parent)
+        original = self._originals.get(id(record))
+        if original is None:
+            unknown = self._inherited(codec, record)
+        else:
+            _, _, unknown = original
+        for name, item in unknown.items():
+            data.setdefault(name, item)
+
+    def _inherited(self, codec: RecordCodec, record: Any) -> Fields:
+        """The unknown fields of a record that the write has made."""
+        unknown, source = self._of_replaced(codec, record), FROM_KEY
+        if unknown is None:
+            unknown, source = self._of_equal(codec, record), FROM_EQUAL
+        title, key = self._place or ("", "")
+        for name in self._names[codec.cls]:
+            outcome = source if name in unknown else LOST
+            self._notices.setdefault(Notice(title, codec.cls.__name__, name, outcome), key)
+        return unknown
+
+    def _of_replaced(self, codec: RecordCodec, record: Any) -> Fields | None:
+        """None unless the record is a whole item, and replaces one of its class."""
+        replaced = self._replaced
+        if replaced is None or id(replaced.value) not in self._originals:
+            return None
+        # If the write has assigned a dict, the codec has made the record from that.
+        is_outermost = codec is replaced.form.codec and not codec.is_recursive
+        if record is not self._value and not is_outermost:
+            return None
+        replaced_codec, _, unknown = self._originals[id(replaced.value)]
+        return unknown if replaced_codec.cls is codec.cls else None
+
+    def _of_equal(self, codec: RecordCodec, record: Any) -> Fields:
+        """An original counts as fetched and as it is now, since either may have been copied."""
+        as_fetched = UnknownFields()
+        for form, stored, _ in self._unlisted_items:
+            form.fetch(stored, as_fetched._encoding)
+        for original in (*self._unlisted, *as_fetched._unlisted):
+            with suppress(*NOT_STORABLE):
+                self._list(*original)
+        self._unlisted, self._unlisted_items = [], []
+        return self._by_contents.get(_contents(codec, record)) or {}
+
+    def _list(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
+        contents = _contents(codec, record)
+        rival = self._by_contents.setdefault(contents, unknown)
+        if encode(rival) != encode(unknown):  # as bytes, since NaN equals nothing
+            self._by_contents[contents] = None
+
+    def report(self, command: str) -> None:
+        """Log the new records of a write that has succeeded: the 1st, 2nd, 4th ... of each kind."""
+        for notice, key in self._notices.items():
+            self._counts[command, notice] += 1
+            count = self._counts[command, notice]
+            if count.bit_count() > 1:
+                continue
+            where = f"{notice.title}[{key!r:.100}]" if notice.title else "a timer"
+            logger.warning(
+                "%s has stored a new %s in %s. It %s the field %r, which this release does not "
+                "know (%d so far); a record that is changed in place keeps its own",
+                command, notice.class_name, where, notice.outcome, notice.field, count,
+            )  # fmt: skip
+
+
+def rewritten(form: ValueType, stored: bytes) -> bytes:
+    """A stored value as a write would store it after fetching it, but without any check."""
+    purpose = ENCODE.noting(UnknownFields())
+    data = form.root.lower(form.fetch(stored, purpose), purpose)
+    return _without_dropped(form, encode(data))
+
+
+def _contents(codec: RecordCodec, record: Any) -> tuple[type, bytes]:
+    """The same for records whose class and known fields are equal."""
+    return codec.cls, encode(codec.lower(record, ENCODE))
+
+
+def _without_dropped(form: ValueType, stored: bytes) -> bytes:
+    """Delete the unknown fields that the machine names in `drops`."""
+    if not form.traits.dropped:
+        return stored
+    data = decode(stored)
+    for record in [*records_in(form.codec, data, form.fetch(stored))]:
+        for name in record.unknown:
+            if any(_is_path_of(record, name, path) for path in form.traits.dropped):
+                del record.data[name]
+    return encode(data)
+
+
+def _is_path_of(record: Record, name: FieldName, path: str) -> bool:
+    """Whether a path names a record's field. In a recursive class, any depth counts."""
+    start, _, last = path.rpartition(".")
+    if last != name:
+        return False
+    return record.path.startswith(start) if record.codec.is_recursive else record.path == start

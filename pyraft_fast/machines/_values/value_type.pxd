@@ -1,7 +1,8 @@
 cimport cython
 
 from pyraft_fast._native._keyspace cimport storable
-from pyraft_fast.machines._values.codecs cimport Codec, Purpose
+from pyraft_fast.machines._values.codecs cimport Codec
+from pyraft_fast.machines._values.purpose cimport Purpose
 
 cdef object decode, encode, Unshared
 
@@ -26,4 +27,5 @@ cdef class ValueType:
     cpdef key(self, str name)
     @cython.locals(purpose=Purpose)
     cpdef keep(self, value, before=*, bint has_limits=*)
+    cpdef encoded(self, value, before, Purpose strictly, Purpose leniently)
     cpdef fetch(self, stored, Purpose purpose=*)

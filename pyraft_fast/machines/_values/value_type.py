@@ -21,7 +21,10 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._native._keyspace import storable
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._values import plain, tree
-from pyraft_fast.machines._values.codecs import (
+from pyraft_fast.machines._values.codecs import escape_null, mistakes_none, unescape_null
+from pyraft_fast.machines._values.messages import explained, title_of
+from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.purpose import (
     ARGUMENT,
     CALL,
     CALL_WITH_OFFSETS,
@@ -34,12 +37,7 @@ from pyraft_fast.machines._values.codecs import (
     STORE_LIMITED,
     TEXT,
     Purpose,
-    escape_null,
-    mistakes_none,
-    unescape_null,
 )
-from pyraft_fast.machines._values.messages import explained, title_of
-from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.traits import Traits
 from pyraft_fast.protocol.replies import Boolean, as_data
 
@@ -106,8 +104,9 @@ class ValueType:
 
     def parse(self, word: Any, purpose: Purpose) -> Any:
         """The same for any purpose. Also raises DecodeError."""
-        is_plain = purpose.is_argument and self.is_prepared(word)
-        return self.root.lift(self.data_in(word), CALL if is_plain else purpose)
+        if purpose.is_argument and self.is_prepared(word):
+            return purpose.lift_as(CALL, self.root.lift, self.data_in(word))
+        return self.root.lift(self.data_in(word), purpose)
 
     def data_in(self, word: Any) -> Any:
         """The plain data in a word. Raises DecodeError."""
@@ -135,7 +134,7 @@ class ValueType:
         """Whether reading a word would generate a default."""
         if not self.has_generated:
             return False
-        purpose = Purpose("call", "zones", "probe")
+        purpose = Purpose("call", "zones", "probe", "notes")
         try:
             self.parse(word, purpose)
         except (msgspec.DecodeError, ValueError, TypeError):
@@ -256,10 +255,14 @@ class ValueType:
             if self.has_limits:
                 self.root.lower(value, purpose)
             return value
+        return self.encoded(value, before, purpose, ENCODE)
+
+    def encoded(self, value: Any, before: Any, strictly: Purpose, leniently: Purpose) -> Any:
+        """`keep` for a type that is stored as msgpack. `leniently` finds out if it has changed."""
         try:
-            stored = encode(self.root.lower(value, purpose))
+            stored = encode(self.root.lower(value, strictly))
         except msgspec.ValidationError:
-            if before is None or encode(self.root.lower(value, ENCODE)) != before:
+            if before is None or encode(self.root.lower(value, leniently)) != before:
                 raise
             return before
         if len(stored) > ITEM_BYTES_MAX and stored != before:
@@ -297,9 +300,11 @@ class ValueType:
             self.fetch(stored, purpose)
         return purpose.has_fallback
 
-    def with_misread(self, stored: bytes, before: bytes) -> bytes:
-        """A value that was changed in place, with its other parts as they were stored before."""
-        read = encode(self.root.lower(self.fetch(before), ENCODE))
+    def with_misread(self, stored: bytes, before: bytes, read: bytes) -> bytes:
+        """A value that was changed in place, with its other parts as they were stored `before`.
+
+        `read` is what this release would have stored without any change.
+        """
         return encode(_changes_to(decode(before), decode(read), decode(stored)))
 
     def can_fetch(self, stored: Any) -> bool:
@@ -346,7 +351,7 @@ def _check_missing(where: str, traits: Traits) -> None:
 
 def noting() -> Purpose:
     """A purpose for `fetch` whose notes nobody else changes."""
-    return Purpose("stored", "zones")
+    return ENCODE.noting()
 
 
 def _refuse_nan(name: str) -> str:

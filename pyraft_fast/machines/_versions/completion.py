@@ -14,9 +14,7 @@ from typing import Any, Final
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._limits import KIB
 from pyraft_fast.machines._classes.timers import TimerTable
-from pyraft_fast.machines._values.codecs import ENCODE
-from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.unknown_fields import UnknownFields
+from pyraft_fast.machines._values.unknown_fields import rewritten
 from pyraft_fast.machines._values.value_type import ValueType, noting
 from pyraft_fast.machines._versions.release import Release
 
@@ -28,9 +26,7 @@ def _completed(form: ValueType, stored: bytes) -> Any:
     completed = form.completed(stored)
     if (completed == stored and not form.traits.dropped) or form.is_misread(stored):
         return stored
-    value, unknown = form.fetch(stored), UnknownFields()
-    unknown.note(None, form, decode(stored), value)
-    completed = unknown.restored(None, form, encode(form.root.lower(value, ENCODE)), value)
+    completed = rewritten(form, stored)
     return completed if form.can_fetch(completed) else stored
 
 

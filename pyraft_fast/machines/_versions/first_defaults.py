@@ -13,19 +13,22 @@ from typing import Any
 
 from msgspec import UNSET, ValidationError
 
-from pyraft_fast.machines._values.codecs import ENCODE, STORE, Codec, RecordCodec
+from pyraft_fast.machines._values.codecs import Codec, RecordCodec
 from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.purpose import ENCODE, STORE
 from pyraft_fast.machines._values.records import RecordField
-from pyraft_fast.machines._values.unknown_fields import Record, records_in
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._values.walk import Record, records_in
 from pyraft_fast.machines._versions.schema import places_in
 
 
 def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:
     for path, record, is_outermost in places_in(form.codec):
-        for field, codec in record.fields if isinstance(record, RecordCodec) else ():
+        if not (is_outermost and isinstance(record, RecordCodec)):
+            continue
+        for field, codec in record.fields:
             is_plain = field.missing is not UNSET or not field.runs_code  # nothing guards it here
-            if is_outermost and field.has_default and is_plain:
+            if field.has_default and is_plain:
                 yield f"{path}.{field.stored_name}", record, field, codec
 
 
@@ -63,11 +66,11 @@ class FirstDefaults:
 
     def _complete(self, record: Record) -> bool:
         codec, data, size = record.codec, record.data, len(record.data)
-        lacking = [pair for pair in codec.fields if pair[0].stored_name not in codec.by_name(data)]
-        for field, inner in lacking:
+        for field, inner in record.lacking:
             first = self._first.get((codec, field.stored_name))
             if not codec.is_array:
-                data |= {} if first is None else {field.stored_name: decode(first)}
+                if first is not None:
+                    data[field.stored_name] = decode(first)
             elif field.is_generated:  # so the later positions must stay open, too
                 break
             else:

@@ -16,7 +16,7 @@ from pyraft_fast import Index, Machine, Table, Timer, Timers, converts, read, wr
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._values.records import warn_as_text
+from pyraft_fast.machines._values.notices import warn_as_text
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine

@@ -1,0 +1,58 @@
+"""Warnings about values that released programs may rely on, so that they cannot be refused."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any, Final
+from weakref import WeakSet
+
+from pyraft_fast._loggers import get_logger
+
+logger = get_logger(__name__)
+
+_WARNED: Final[WeakSet[Any]] = WeakSet()
+_UNDERIVED: Final[WeakSet[Any]] = WeakSet()
+
+
+def warn_undeclared(cls: Any, names: set[Any]) -> None:
+    """Report attributes that are not stored. Programs may rely on a type to strip them."""
+    if names and cls not in _WARNED:
+        _WARNED.add(cls)
+        name = min(names, key=str)
+        logger.warning("%s does not declare %.100r, so that is not stored", cls.__name__, name)
+
+
+def warn_underived(cls: Any, error: Exception) -> None:
+    """Report a hook that has raised. Nobody could repair the record if it could not be loaded."""
+    if cls not in _UNDERIVED:
+        _UNDERIVED.add(cls)
+        logger.warning(
+            "the post-init hook of %s raised %.200r for a stored value, which lacks the attributes "
+            "that it sets after that: set them first, or make them properties", cls.__name__, error,
+        )  # fmt: skip
+
+
+@cache
+def warn_as_text(kind: str) -> None:
+    """Report a value that becomes text. Programs may rely on `str` to spell out a UUID."""
+    logger.warning("a %s is stored where str is declared, and comes back as text", kind)
+
+
+@cache
+def warn_unconverted(cls: Any) -> None:
+    """Report converters that do not run. A program's clients may send converted values."""
+    if any(field.converter for field in getattr(cls, "__attrs_attrs__", ())):
+        logger.warning(
+            "a Redis client has sent a %s, for which the converters of attrs do not run: it must "
+            "send converted values", cls.__name__,
+        )  # fmt: skip
+
+
+@cache
+def warn_lacking(name: str) -> None:
+    """Report an answer without a field. A client may be upgraded before it is ever stored."""
+    logger.warning(
+        "an answer lacks the field %r, which gets its default. If the node runs an older release "
+        "than this caller, the stored value may differ, and saving the record would overwrite it: "
+        "upgrade the nodes first", name,
+    )  # fmt: skip

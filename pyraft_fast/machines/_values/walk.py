@@ -1,0 +1,89 @@
+"""Finds the records in a value together with their data and paths. It is slow, unlike a codec."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, NamedTuple, TypeAlias
+
+from pyraft_fast.machines._values.codecs import (
+    Choice,
+    Codec,
+    ItemsCodec,
+    MapCodec,
+    RecordCodec,
+    TupleCodec,
+)
+from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.purpose import ENCODE
+from pyraft_fast.machines._values.rare_codecs import Tagged
+from pyraft_fast.machines._values.records import RecordField
+
+Part: TypeAlias = tuple[str, Codec, Any, Any]  # a step of the path, and its type, data and value
+
+
+class Record(NamedTuple):
+    """An object with fields inside a value. `path` leads to it, as in ".lines[]"."""
+
+    path: str
+    codec: RecordCodec
+    data: Any
+    value: Any
+
+    @property
+    def unknown(self) -> dict[Any, Any]:
+        """What its data have besides its fields."""
+        return self.codec.unknown_in(self.data)
+
+    @property
+    def lacking(self) -> list[tuple[RecordField, Codec]]:
+        """The fields that its data lack."""
+        present = self.codec.by_name(self.data)
+        return [pair for pair in self.codec.fields if pair[0].stored_name not in present]
+
+
+def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[Record]:
+    """Walk decoded data and their value side by side, and yield each object with fields."""
+    if not isinstance(data, dict | list | tuple) or value is None:
+        return
+    if isinstance(codec, RecordCodec):
+        if isinstance(data, dict) == codec.is_array:  # a validator has read another layout
+            return
+        yield Record(path, codec, data, value)
+    for step, inner, inner_data, inner_value in _parts(codec, data, value):
+        yield from records_in(inner, inner_data, inner_value, path + step)
+
+
+def _parts(codec: Codec, data: Any, value: Any) -> Iterator[Part]:
+    if isinstance(codec, Tagged):  # only the data are a pair of name and value
+        pair = codec.member(data)
+        if isinstance(pair, TupleCodec):
+            yield "[1]", pair.items[1], data[1], value
+    elif isinstance(codec, Choice):
+        yield "", codec.member(data), data, value
+    elif isinstance(codec, RecordCodec):
+        yield from _fields(codec, codec.by_name(data), value)
+    elif isinstance(codec, MapCodec):
+        for item_data, item in zip(data.values(), value.values(), strict=False):
+            yield "[]", codec.item, item_data, item
+    elif isinstance(codec, TupleCodec):
+        for at, part in enumerate(zip(codec.items, data, value, strict=False)):
+            yield f"[{at}]", *part
+    elif isinstance(codec, ItemsCodec):
+        yield from _elements(codec, codec.elements(data), value)
+
+
+def _fields(codec: RecordCodec, data: dict[str, Any], record: Any) -> Iterator[Part]:
+    get: Any = dict.get if isinstance(record, dict) else getattr
+    for field, inner in codec.fields:
+        name = field.stored_name
+        if name in data:
+            yield f".{name}", inner, data[name], get(record, field.name, None)
+
+
+def _elements(codec: ItemsCodec, data: list[Any], items: Any) -> Iterator[Part]:
+    if isinstance(items, set | frozenset):  # stored in another order
+        members = {item: item for item in items}
+        copies = decode(encode(data))  # `lift` may reuse its data
+        items = [members.get(codec.item.lift(item, ENCODE)) for item in copies]
+    for item_data, item in zip(data, items, strict=False):
+        yield "[]", codec.item, item_data, item
