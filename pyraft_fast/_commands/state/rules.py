@@ -38,3 +38,4 @@ GROWN_CONTAINERS: Final = 6  # one that a handler has enlarged by an eighth is c
 STATED_EXPIRY: Final = 7  # in a write that a handler calls, longer text loses its expiry too
 EXACT_QUERIES: Final = 7  # in a write that a handler calls, indexes refuse misleading queries
 REVISED_READY_WRITES: Final = 7  # ready-made machines store windows, delays, retries and owners
+DEFAULTS_FOR_READS: Final = 7  # a read has a factory's default stored, whatever the factory's code

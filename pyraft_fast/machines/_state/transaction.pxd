@@ -28,7 +28,7 @@ cdef class MachineTransaction:
     cdef public object assignments
     cdef public dict overlays
     cdef public list captured
-    cdef public object unknown
+    cdef public object unknown, default_writer
     cdef readonly bint has_unknown
     cdef list fetched
     cdef Purpose fetching

@@ -21,14 +21,22 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from pyraft_fast._commands.pending import Pending
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import outdate
+from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS
+from pyraft_fast._legacy.machines.factories import item_lacks_varying
 from pyraft_fast._native._keyspace import asked, get_untracked
-from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.errors import CommandError, NeedsServingThread, TryAgain
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.views import View
 from pyraft_fast.machines._values.messages import explained
-from pyraft_fast.machines._values.unknown_fields import Place, UnknownFields, rewritten
+from pyraft_fast.machines._values.unknown_fields import (
+    Place,
+    UnknownFields,
+    rewritten,
+    without_dropped,
+)
 from pyraft_fast.machines._values.value_type import ValueType, noting
 
 if TYPE_CHECKING:
@@ -99,6 +107,7 @@ class MachineTransaction:
         self.has_unknown = False  # the running write has fetched such fields
         self.fetched: list[Any] = []  # types and values that it fetched before, and no view holds
         self.fetching = noting()
+        self.default_writer: Any = None  # while the node serves; see `_versions.default_writer`
         self.savepoint: Any = None  # while an inner call runs
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
@@ -367,7 +376,8 @@ class StoreView:
         if notes.lacks_generated and self.is_incomplete and form.has_generated:
             savepoint = self.transaction.savepoint
             if self.overlay is None or form.is_fixed or (savepoint and savepoint.is_read):
-                self.refuse_incomplete(f"{self.title}[{name!r}]")  # the default would not be stored
+                # This command would not store the default.
+                self.refuse_incomplete(f"{self.title}[{name!r}]", name)
         if self.overlay is not None:
             if notes.has_unknown or (self.transaction.has_unknown and form.classes):
                 # Decoding it again spares all other writes the bookkeeping.
@@ -390,14 +400,30 @@ class StoreView:
         transaction = self.transaction
         return transaction.unreadable(transaction.command, f"{self.title}[{name!r}]", error)
 
-    def refuse_incomplete(self, item: str) -> None:
-        """Raise TryAgain for an item to which each node would add another generated default."""
-        if self.transaction.walk_max:  # the leader fills in the defaults before it migrates a copy
+    def refuse_incomplete(self, item: str, name: str | None = None) -> None:
+        """Have the generated default of an item stored, and raise TryAgain until it is.
+
+        Without a `name`, the command needs all items.
+        """
+        transaction = self.transaction
+        may_request = transaction.level >= DEFAULTS_FOR_READS
+        if not may_request and not self._lacks_varying(name):
+            return
+        if transaction.walk_max:  # the leader fills in the defaults before it migrates a copy
             raise TooManyItems
         why = f"{item} is still waiting for the default of a new field"
-        raise self.transaction.deferred(
-            TryAgain(f"'{self.transaction.command}' was not executed: {why}")
-        )
+        error = TryAgain(f"'{transaction.command}' was not executed: {why}")
+        if may_request and transaction.default_writer is not None:
+            if transaction.in_direct_read():
+                raise NeedsServingThread
+            wanted = None if getattr(self, "is_iterated", False) else name
+            error.__cause__ = Pending(transaction.default_writer.request(self, wanted))
+        raise transaction.deferred(error)
+
+    def _lacks_varying(self, name: str | None) -> bool:
+        """Whether an item, or with None any item, has to wait below level 7."""
+        names = dict.keys(self.data) if name is None else [name]
+        return any(item_lacks_varying(self.form_of(key), self.raw(key)) for key in names)
 
     def assign(self, name: str, value: Any) -> None:
         """Set an item. Raises CommandError if the value cannot be stored."""
@@ -467,7 +493,7 @@ class StoreView:
         else:
             stored = form.keep(value, before, self.transaction.is_write)
         if form.has_fallbacks and before is not None and form.is_misread(before):
-            return form.with_misread(stored, before, rewritten(form, before))
+            return form.with_misread(stored, before, without_dropped(form, rewritten(form, before)))
         return stored
 
     def _note_replaced(self, form: ValueType, name: str) -> None:

@@ -49,7 +49,7 @@ from pyraft_fast.machines._values.purpose import (
     Purpose,
 )
 
-__all__ = ["CALL", "CONVERTED_CALL", "ENCODE", "STORE", "STORE_LIMITED", "Purpose"]
+__all__ = ["ANSWER", "CALL", "CONVERTED_CALL", "ENCODE", "STORE", "STORE_LIMITED", "Purpose"]
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
 GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import builtins
 import copy
 import dataclasses
 import inspect
@@ -32,7 +31,7 @@ COLLECTIONS: Final = {
     deque: deque,
 }  # fmt: skip
 MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
-# Factories that give the same value each time.
+# The built-in factories, which give the same value each time.
 CONSTANT_FACTORIES: Final = (
     list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool, Decimal, deque,
     Counter, defaultdict,
@@ -47,11 +46,11 @@ class RecordField(NamedTuple):
     is_required: bool
     default: Callable[[dict[str, Any]], Any] | None = None  # given the fields before it
     has_default: bool = False  # a value stands in for the field if the data lack it
-    is_generated: bool = False  # that value may differ each time, as with `uuid4`
+    is_generated: bool = False  # that value comes from the program's code, and may differ each time
     own_name: str = ""  # if `Stored` has changed the name: the one that the class writes
     missing: Any = msgspec.UNSET  # from `Stored`; it takes the default's place, except in JSON
     is_compared: bool = True  # it counts for `==`
-    runs_code: bool = False  # its default comes from a function or class of the program
+    factory: Any = None  # as the class declares it
 
     def stored_as(self, stored: Stored | None) -> RecordField:
         """This field with what a `Stored` says."""
@@ -133,26 +132,10 @@ def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordFi
         return RecordField(name, name, True)
     make = factory or partial(copy.copy, default)
     has_default = default is not msgspec.UNSET
-    field = RecordField(name, name, False, lambda _: make(), has_default, varies(factory))
     is_built_in = (get_origin(factory) or factory) in (None, *CONSTANT_FACTORIES)
-    return field._replace(runs_code=not is_built_in)
-
-
-def varies(factory: Any) -> bool:
-    """Whether a default factory may give another value each time. None stands for no factory."""
-    factory = get_origin(factory) or factory  # as in `default_factory=list[int]`
-    if factory is None or factory in CONSTANT_FACTORIES:
-        return False
-    if models.is_record(factory):
-        return bool(post_init_of(factory)) or any(slot.is_generated for slot in slots_of(factory))
-    code = getattr(factory, "__code__", None)
-    if code is None or code.co_freevars or code.co_argcount:
-        return True
-    if any(isinstance(const, type(code)) for const in code.co_consts):  # a function inside it
-        return True
-    known = {**vars(builtins), **factory.__globals__}
-    return not all(any(known.get(name) is factory for factory in CONSTANT_FACTORIES)
-                   for name in code.co_names)  # fmt: skip
+    return RecordField(
+        name, name, False, lambda _: make(), has_default, not is_built_in, factory=factory
+    )
 
 
 def hints_of(hint: Any) -> dict[str, Any]:

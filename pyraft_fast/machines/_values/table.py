@@ -40,3 +40,9 @@ class Leases(Table[K, V]):
     """
 
     __slots__ = ()
+
+    def set(self, key: K, value: V, *, keep_expiry: bool) -> None:
+        """Set an item. With `keep_expiry` its deadline stays; otherwise it never expires."""
+        seconds = self.seconds_left(key) if keep_expiry and key in self else None
+        self[key] = value
+        self.expire(key, seconds)

@@ -31,7 +31,7 @@ from pyraft_fast.machines._values.purpose import ENCODE, STORE_LIMITED
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import Record, records_in
 
-__all__ = ["Place", "Record", "UnknownFields", "records_in", "rewritten"]
+__all__ = ["Place", "Record", "UnknownFields", "records_in", "rewritten", "without_dropped"]
 
 logger = get_logger(__name__)
 
@@ -41,9 +41,9 @@ Fields: TypeAlias = dict[FieldName, Any]
 Original: TypeAlias = tuple[RecordCodec, Any, Fields]  # a fetched record with its unknown fields
 NOT_STORABLE: Final = (ValidationError, TypeError, ValueError, OverflowError)
 # What has become of an unknown field in a new record.
-LOST: Final = "lacks"
-FROM_KEY: Final = "takes from the item that it replaces"
-FROM_EQUAL: Final = "takes from an equal record"
+LOST: Final = "is missing from it"
+FROM_KEY: Final = "comes from the item that it replaces"
+FROM_EQUAL: Final = "comes from an equal record"
 
 
 class Notice(NamedTuple):
@@ -132,7 +132,7 @@ class UnknownFields:
         self._place, self._value = place, value
         self._replaced = None if is_new else self.items.get(place)
         stored = form.encoded(value, before, self._storing, self._encoding)
-        return _without_dropped(form, stored)
+        return without_dropped(form, stored)
 
     def restore(self, place: Place | None, form: ValueType, data: Any, value: Any) -> Any:
         """Add the unknown fields to the decoded data of an argument, and return those."""
@@ -180,7 +180,12 @@ class UnknownFields:
         return unknown if replaced_codec.cls is codec.cls else None
 
     def _of_equal(self, codec: RecordCodec, record: Any) -> Fields:
-        """An original counts as fetched and as it is now, since either may have been copied."""
+        if self._unlisted:
+            self._list_originals()
+        return self._by_contents.get(_contents(codec, record)) or {}
+
+    def _list_originals(self) -> None:
+        """List each as it was fetched and as it is now, since either may have been copied."""
         as_fetched = UnknownFields()
         for form, stored, _ in self._unlisted_items:
             form.fetch(stored, as_fetched._encoding)
@@ -188,7 +193,6 @@ class UnknownFields:
             with suppress(*NOT_STORABLE):
                 self._list(*original)
         self._unlisted, self._unlisted_items = [], []
-        return self._by_contents.get(_contents(codec, record)) or {}
 
     def _list(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
         contents = _contents(codec, record)
@@ -205,17 +209,17 @@ class UnknownFields:
                 continue
             where = f"{notice.title}[{key!r:.100}]" if notice.title else "a timer"
             logger.warning(
-                "%s has stored a new %s in %s. It %s the field %r, which this release does not "
-                "know (%d so far); a record that is changed in place keeps its own",
-                command, notice.class_name, where, notice.outcome, notice.field, count,
+                "%s has stored a new %s in %s. The field %r, which this release does not know, %s "
+                "(%d so far). To keep a record's own fields, change it in place",
+                command, notice.class_name, where, notice.field, notice.outcome, count,
             )  # fmt: skip
 
 
 def rewritten(form: ValueType, stored: bytes) -> bytes:
-    """A stored value as a write would store it after fetching it, but without any check."""
+    """A stored value decoded and encoded again, with its defaults and its unknown fields."""
     purpose = ENCODE.noting(UnknownFields())
     data = form.root.lower(form.fetch(stored, purpose), purpose)
-    return _without_dropped(form, encode(data))
+    return encode(data)
 
 
 def _contents(codec: RecordCodec, record: Any) -> tuple[type, bytes]:
@@ -223,7 +227,7 @@ def _contents(codec: RecordCodec, record: Any) -> tuple[type, bytes]:
     return codec.cls, encode(codec.lower(record, ENCODE))
 
 
-def _without_dropped(form: ValueType, stored: bytes) -> bytes:
+def without_dropped(form: ValueType, stored: bytes) -> bytes:
     """Delete the unknown fields that the machine names in `drops`."""
     if not form.traits.dropped:
         return stored

@@ -43,12 +43,14 @@ class Record(NamedTuple):
 
 def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[Record]:
     """Walk decoded data and their value side by side, and yield each object with fields."""
-    if not isinstance(data, dict | list | tuple) or value is None:
+    if not isinstance(data, dict | list | tuple):
         return
     if isinstance(codec, RecordCodec):
         if isinstance(data, dict) == codec.is_array:  # a validator has read another layout
             return
         yield Record(path, codec, data, value)
+    if value is None:  # an element of a set that equals none, because its default is generated
+        return
     for step, inner, inner_data, inner_value in _parts(codec, data, value):
         yield from records_in(inner, inner_data, inner_value, path + step)
 

@@ -9,52 +9,40 @@ The same pass deletes the removed fields that a class names in `drops`.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._limits import KIB
 from pyraft_fast.machines._classes.timers import TimerTable
-from pyraft_fast.machines._values.unknown_fields import rewritten
-from pyraft_fast.machines._values.value_type import ValueType, noting
+from pyraft_fast.machines._state.transaction import StoreView
+from pyraft_fast.machines._values.unknown_fields import rewritten, without_dropped
+from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.machines._versions.release import Release
 
 PAGE_NAMES: Final = 1000  # a few milliseconds
 PAGE_BYTES: Final = 128 * KIB
+# The number of items so far, a store's title, and the name, old value and new value of some items.
+Page: TypeAlias = tuple[int, str, list[Any]]
 
 
-def _completed(form: ValueType, stored: bytes) -> Any:
-    completed = form.completed(stored)
-    if (completed == stored and not form.traits.dropped) or form.is_misread(stored):
-        return stored
-    completed = rewritten(form, stored)
-    return completed if form.can_fetch(completed) else stored
-
-
-def _lacks_generated(form: ValueType, stored: bytes) -> bool:
-    form.fetch(stored, notes := noting())
-    return notes.lacks_generated
-
-
-def fills(
-    release: Release, field: str, is_urgent: bool = False
-) -> Iterator[tuple[int, str, list[Any]]]:
-    """Pages for the step `fill`: the number of items so far, a store's title, and some items.
-
-    Each item comes as its name, old value and new value. A page may be empty. The state may change
-    between two pages. With `is_urgent`, it takes only the items that cannot be read as they are.
-    """
+def fills(release: Release, field: str, is_urgent: bool = False) -> Iterator[Page]:
+    """The `pages` for all values of a machine's field."""
     view = release.part_of(field)
+    names = list(dict.keys(view.data)) if field in release.tables else [field]
+    yield from pages(view, names, is_urgent)
+
+
+def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
+    """Complete items for the log. A page may be empty, and the state may change between two.
+
+    With `is_urgent`, it takes only the items that cannot be read as they are, and drops no field.
+    """
     items: list[Any] = []
     size = 0
-    names = list(dict.keys(view.data)) if field in release.tables else [field]
     for count, name in enumerate(names, 1):
         stored = view.data.get(name)
         try:
-            form = view.form_of(name)
-            is_due = stored and (not is_urgent or _lacks_generated(form, stored))
-            completed = _completed(form, view.with_first(name, stored)) if is_due else stored
-            if completed and isinstance(view, TimerTable):
-                completed = view.completed(completed)
+            completed = _completed_item(view, name, stored, is_urgent) if stored else stored
         except (MemoryError, Interrupted):
             raise
         except BaseException:  # SystemExit too; commands that fetch this item report the error
@@ -65,3 +53,18 @@ def fills(
         if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
             yield count, view.title, items
             items, size = [], 0
+
+
+def _completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
+    form, notes = view.form_of(name), noting()
+    completed = view.with_first(name, stored)
+    form.fetch(completed, notes)
+    if is_urgent and not notes.lacks_generated:
+        return stored
+    if notes.lacks_default and not notes.has_fallback:
+        with_defaults = rewritten(form, completed)
+        if form.can_fetch(with_defaults):
+            completed = with_defaults
+    if notes.has_unknown and not is_urgent:
+        completed = without_dropped(form, completed)
+    return view.completed(completed) if isinstance(view, TimerTable) else completed

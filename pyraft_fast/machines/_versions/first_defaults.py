@@ -27,8 +27,7 @@ def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:
         if not (is_outermost and isinstance(record, RecordCodec)):
             continue
         for field, codec in record.fields:
-            is_plain = field.missing is not UNSET or not field.runs_code  # nothing guards it here
-            if field.has_default and is_plain:
+            if field.has_default and not field.is_generated:  # nothing guards a factory here
                 yield f"{path}.{field.stored_name}", record, field, codec
 
 

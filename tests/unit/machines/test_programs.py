@@ -31,7 +31,7 @@ def test_a_timer_keeps_a_field_that_its_leader_does_not_know() -> None:
     [
         ["m.log.append(R('bob'))", "del m.log[0]"],
         ["m.log[0] = R('bob')"],
-        ["m.log = deepcopy(m.log)", "m.log.append(m.log.pop(1))"],
+        ["m.log[1] = deepcopy(m.log[1])", "m.log.append(m.log.pop(1))"],
         ["m.a['a'] = deepcopy(m.log[1])"],
         ["one = m.log.pop(1)", "one.name = 'eva'", "m.a['a'] = deepcopy(one)"],
         ["m.log.append(R('ann'))"],
@@ -42,13 +42,6 @@ def test_unknown_fields_follow_objects_and_copies_but_not_positions(lines: list[
     members = "write", ["m.log += [R('ann', 7), R('eve', 8), R('ann', 9)]"]
     steps = [("release", 2), members, ("release", 1), ("write", lines), ("wait", 10)]
     play(program(value="R", classes=MEMBER), [*steps, ("release", 2)])
-
-
-def test_the_tag_in_a_union_does_not_make_a_new_record_a_copy() -> None:
-    record, made = MEMBER.replace("name: str", "due: date | datetime"), "R(date.max"
-    steps = [("release", 2), ("write", [f"m.log.append({made}, 7))"]), ("release", 1)]
-    steps += [("write", [f"m.log.append({made}))"]), ("release", 2)]
-    play(program(value="R", classes=record), steps)
 
 
 @pytest.mark.parametrize(

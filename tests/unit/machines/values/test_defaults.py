@@ -13,9 +13,9 @@ import pytest
 from msgspec import Meta
 
 from pyraft_fast import Index, Machine, Table, converts, read, write
+from pyraft_fast._legacy.machines.factories import varies
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._feed.frozen import FrozenItems
-from pyraft_fast.machines._values.records import varies
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.steps import step_words
@@ -201,9 +201,7 @@ def test_migrate_sees_the_generated_defaults_that_are_stored() -> None:
     [(list[int], False), (lambda: ["a"], False), (lambda: set("ab"), False), (uuid4, True),
      (lambda: uuid4().hex, True), (account(GENERATED), True), (Sparse, False)],
 )  # fmt: skip
-def test_a_factory_counts_as_constant_only_if_it_surely_is(
-    factory: Any, is_generated: bool
-) -> None:
+def test_old_levels_judge_a_factory_as_their_releases_did(factory: Any, is_generated: bool) -> None:
     assert varies(factory) is is_generated
 
 
@@ -377,3 +375,17 @@ def test_a_mutable_default_of_a_parameter_does_not_outlast_a_command() -> None:
         assert [cluster[Tags].add_through_self(tag) for tag in "xy"] == [["x", "x"], ["y", "y"]]
         assert [cluster.command("tags.add", tag) for tag in "ab"] == [["a", "a"], ["b", "b"]]
         assert cluster[Tags].add("c", ["x"]) == ["x", "c", "c"]
+
+
+def test_only_old_levels_read_a_factorys_default_before_it_is_stored() -> None:
+    def upgraded(level: int, added: Any) -> Bench:
+        first = account()
+        old = Bench(machine({"t": dict[str, first]}), level=level).migrate()
+        old(lambda m: m.t.update(a=first(1)))
+        return Bench(machine({"t": dict[str, account(added)]}), before=old, level=level)
+
+    roles = "roles", list[str], field(default_factory=lambda: ["user"])
+    assert upgraded(6, roles).directly(lambda m: m.t["a"].roles) == ["user"]
+    for level, added in (6, GENERATED), (7, roles):
+        with pytest.raises(TryAgain, match="still waiting for the default"):
+            upgraded(level, added).directly(lambda m: m.t["a"])

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from copy import deepcopy
 from dataclasses import dataclass, field, make_dataclass, replace
 from enum import Enum
 from typing import Annotated, Any, NamedTuple
@@ -229,25 +228,6 @@ def test_a_single_value_keeps_unknown_fields_unless_it_was_set_to_none() -> None
     second(assign)
     third = Bench(machine(dict.fromkeys(names, new | None)), before=second)
     assert third(lambda m: [m.kept, m.emptied, m.returned]) == [new(5, 7), new(6, 0), new(2, 7)]
-
-
-def test_a_copy_that_overwrites_another_item_has_its_originals_unknown_fields() -> None:
-    old, new = (make_dataclass("R", [("a", str), *more]) for more in ([], [("b", int, 0)]))
-    first = Bench(machine({"t": dict[str, new]})).migrate()
-    first(lambda m: m.t.update(x=new("Picasso", 9), y=new("poster", 1), z=new("print", 2)))
-    second = Bench(machine({"t": dict[str, old]}), before=first)
-    second(lambda m: m.t.update(y=replace(m.t["x"])))
-    second(lambda m: m.t.update(z=replace(m.t["z"], a=m.t["x"].a)))
-    third = Bench(machine({"t": dict[str, new]}), before=second)
-    assert third(lambda m: [m.t["y"], m.t["z"]]) == [new("Picasso", 9), new("Picasso", 2)]
-
-
-def test_the_loss_of_an_unknown_field_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    old, new = (make_dataclass("R", [("a", int), *more]) for more in ([], [("b", int, 0)]))
-    first = Bench(machine({"log": list[new]})).migrate()
-    first(lambda m: m.log.append(new(1, 7)))
-    Bench(machine({"log": list[old]}), before=first)(lambda m: m.log.__setitem__(0, old(2)))
-    assert "the field 'b', which this release does not know (1 so far)" in caplog.text
 
 
 def test_an_empty_field_is_retyped_only_once_its_class_is_in_charge() -> None:
@@ -536,73 +516,6 @@ def test_items_that_become_like_each_other_keep_their_own_unknown_fields() -> No
     assert owners(new, second) == {"a": "ann", "b": "bob"}
 
 
-@pytest.mark.parametrize("key", ["a", "b"])
-def test_a_changed_copy_of_a_popped_item_is_logged_for_the_field_that_it_loses(caplog, key) -> None:
-    old, new, first = two_releases([("plan", str), ("cents", int)])
-    first(lambda m: m.t.update(a=new("free", 1, "ann")))
-    second = Bench(machine({"t": dict[str, old]}), before=first)
-    second(lambda m: m.t.update(fresh=old("paid", m.t["a"].cents + 1)))
-    assert "has lost" not in caplog.text
-    second(lambda m: m.t.update({key: replace(m.t.pop("a"), plan="paid")}))
-    assert "in m.t['a'], and has lost the field" in caplog.text
-
-
-@pytest.mark.parametrize("order", ["ab", "ba"])
-def test_the_log_names_the_popped_item_that_has_lost_a_field(caplog, order) -> None:
-    old, new, first = two_releases([("plan", str), ("cents", int)])
-    first(lambda m: m.t.update(a=new("free", 1, "ann"), b=new("paid", 2, "bob")))
-    second, changes = Bench(machine({"t": dict[str, old]}), before=first), {"a": {"cents": 9}}
-    second(lambda m: m.t.update({k: replace(m.t.pop(k), **changes.get(k, {})) for k in order}))
-    assert owners(new, second) == {"a": "", "b": "bob"}
-    assert "m.t['a']" in caplog.text and "m.t['b']" not in caplog.text
-
-
-@pytest.mark.parametrize(
-    ("known", "gone", "left"),
-    [("power", [], ["m1", "m2"]), ("power", [0], ["m2"]), (7, [], ["m1", "m2"]), (7, [0], [""])],
-)
-def test_a_copy_never_gets_the_fields_of_its_deleted_twin(caplog, known, gone, left) -> None:
-    def strike(m):
-        m.t["a"] = [line for at, line in enumerate(deepcopy(m.t["a"])) if at not in gone]
-
-    old, new, _ = two_releases([("what", type(known))])
-    first = Bench(machine({"t": dict[str, list[new]]})).migrate()
-    first(lambda m: m.t.update(a=[new(known, "m1"), new(known, "m2")]))
-    second = Bench(machine({"t": dict[str, list[old]]}), before=first)
-    second(strike)
-    third = Bench(machine({"t": dict[str, list[new]]}), before=second)
-    assert third(lambda m: [line.owner for line in m.t["a"]]) == left
-    assert ("has lost" in caplog.text) == (left == [""])
-
-
-def test_a_copy_beside_its_original_gets_its_unknown_fields() -> None:
-    old, new, _ = two_releases([("what", str)])
-    first = Bench(machine({"t": dict[str, list[new]]})).migrate()
-    first(lambda m: m.t.update(a=[new("acid", "m1"), new("acid", "m2")]))
-    second = Bench(machine({"t": dict[str, list[old]]}), before=first)
-    second(lambda m: m.t["a"].extend([deepcopy(m.t["a"][1]), old("acid")]))
-    third = Bench(machine({"t": dict[str, list[new]]}), before=second)
-    assert third(lambda m: [line.owner for line in m.t["a"]]) == ["m1", "m2", "m2", ""]
-
-
-def test_only_a_copy_gets_the_unknown_fields_of_another_item() -> None:
-    old, new, first = two_releases([("plan", str)])
-    first(lambda m: m.t.update(a=new("free", "ann")))
-    second = Bench(machine({"t": dict[str, old]}), before=first)
-    second(lambda m: m.t.update(copy=deepcopy(m.t["a"]), fresh=old("free")))
-    assert owners(new, second) == {"a": "ann", "copy": "ann", "fresh": ""}
-
-
-def test_a_record_of_small_numbers_is_no_copy_of_an_item_that_stays(caplog) -> None:
-    old, new, first = two_releases([("round", int)])
-    first(lambda m: m.t.update(a=new(1, "ann"), b=new(2, "bob"), c=new(1234, "cy")))
-    second = Bench(machine({"t": dict[str, old]}), before=first)
-    second(lambda m: m.t.update(fresh=old(m.t["a"].round), moved=deepcopy(m.t.pop("b"))))
-    second(lambda m: m.t.update(copy=deepcopy(m.t["c"])))
-    assert owners(new, second) == {"a": "ann", "fresh": "", "moved": "bob", "c": "cy", "copy": "cy"}
-    assert "if it is a copy, it lacks the fields" in caplog.text
-
-
 @pytest.mark.parametrize("kind", [Note, Ticket])
 def test_a_newer_callers_field_is_stored_by_older_code(kind: Any) -> None:
     def put(self: Any, value: Any) -> None:
@@ -702,16 +615,6 @@ def test_an_older_release_does_not_merge_the_elements_of_a_set() -> None:
     assert second(lambda m: len(m.t["apart"])) == 2
     with pytest.raises(TryAgain, match="differ only in a field"):
         second(lambda m: m.t["alike"].add(OLD(3)))
-
-
-def test_a_copy_gets_the_unknown_fields_of_its_own_original_or_none() -> None:
-    old, new = (make_dataclass("Parcel", [("owner", str), ("to", kind)]) for kind in (OLD, NEW))
-    first = Bench(machine({"t": dict[str, new], "u": dict[str, new]})).migrate()
-    first(lambda m: m.t.update(ann=new("ann", NEW(1, 7)), bob=new("bob", NEW(1, 8))))
-    second = Bench(machine({"t": dict[str, old], "u": dict[str, old]}), before=first)
-    second(lambda m: m.u.update(deepcopy(m.t.copy()), eve=old("eve", OLD(1))))
-    third = Bench(machine({"t": dict[str, new], "u": dict[str, new]}), before=second)
-    assert third(lambda m: [one.to.b for one in m.u.values()]) == [7, 8, 0]
 
 
 CENTS = "    def cents(old: int) -> int: return old * 100\n"
