@@ -13,8 +13,8 @@ V = TypeVar("V")
 class Table(MutableMapping[K, V]):
     """A dict whose items may expire: `locks: Table[str, Lock]`.
 
-    An item keeps its expiry when it is changed in place or updated with `+=`. Replacing it with a
-    new value removes the expiry.
+    An item keeps its expiry when it is changed in place. To replace it, use `set`, which says what
+    becomes of the expiry.
     """
 
     __slots__ = ()
@@ -31,6 +31,12 @@ class Table(MutableMapping[K, V]):
     def copy(self) -> dict[K, V]:
         """A dict with the same items."""
 
+    def set(self, key: K, value: V, *, keep_expiry: bool) -> None:
+        """Set an item. With `keep_expiry` its deadline stays; otherwise it never expires."""
+        seconds = self.seconds_left(key) if keep_expiry and key in self else None
+        self[key] = value
+        self.expire(key, seconds)
+
 
 class Leases(Table[K, V]):
     """A Table whose time counts only while the cluster works: `holders: Leases[str, Holder]`.
@@ -40,9 +46,3 @@ class Leases(Table[K, V]):
     """
 
     __slots__ = ()
-
-    def set(self, key: K, value: V, *, keep_expiry: bool) -> None:
-        """Set an item. With `keep_expiry` its deadline stays; otherwise it never expires."""
-        seconds = self.seconds_left(key) if keep_expiry and key in self else None
-        self[key] = value
-        self.expire(key, seconds)
