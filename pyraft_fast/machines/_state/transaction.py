@@ -487,11 +487,13 @@ class StoreView:
         """Encode a value together with what only other releases can read of it."""
         if form.classes and before is None and name not in self.removed:
             self._note_replaced(form, name)
+        stored: Any = None
+        if not (form.classes and self.transaction.has_unknown):
+            stored = form.keep(value, before, self.transaction.is_write)
+        # After `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
         if form.classes and self.transaction.has_unknown:
             place = self.title, name
             stored = self.transaction.unknown.keep(place, form, value, before, name in self.removed)
-        else:
-            stored = form.keep(value, before, self.transaction.is_write)
         if form.has_fallbacks and before is not None and form.is_misread(before):
             return form.with_misread(stored, before, without_dropped(form, rewritten(form, before)))
         return stored

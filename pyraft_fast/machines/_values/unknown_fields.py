@@ -83,7 +83,8 @@ class UnknownFields:
         self._by_contents: dict[tuple[type, bytes], Fields | None] = {}
         self._unlisted: list[Original] = []
         self._unlisted_items: list[Item] = []
-        # The item of the running pass, and the one whose key it takes.
+        self._source: Place | None = None  # of the item that is being decoded
+        # The item that is being encoded, and the one whose key it takes.
         self._place: Place | None = None
         self._value: Any = None
         self._replaced: Item | None = None
@@ -92,7 +93,7 @@ class UnknownFields:
 
     def fetch(self, place: Place, form: ValueType, stored: bytes) -> Any:
         """Decode an item, and remember its records. Raises ValidationError."""
-        self._place = place
+        self._source = place
         item = Item(form, stored, form.fetch(stored, self._encoding))
         self.items[place] = item
         self._unlisted_items.append(item)
@@ -100,7 +101,7 @@ class UnknownFields:
 
     def note(self, place: Place | None, form: ValueType, data: Any, value: Any) -> None:
         """Remember the records of a value that was made from these data, such as an argument."""
-        self._place = place
+        self._source = place
         for record in records_in(form.codec, data, value):
             self.lifted(record.codec, record.value, record.unknown)
 
@@ -115,8 +116,8 @@ class UnknownFields:
         self._unlisted.append(original)
         if unknown:
             self._names.setdefault(codec.cls, set()).update(unknown)
-            if self._place is not None:
-                self.met.setdefault(self._place, set()).update(unknown)
+            if self._source is not None:
+                self.met.setdefault(self._source, set()).update(unknown)
 
     def paths(self, place: Place) -> Iterator[str]:
         """The unknown fields of an item in `met`, such as ".lines[].discount" or "[2]"."""

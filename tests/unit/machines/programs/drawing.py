@@ -116,7 +116,12 @@ class Drawing:
 
     def _adding(self) -> Step:
         """Writes that only add values, so that later steps find some."""
-        return "write", *([self._line([template])] for template in statements.ADDING * 2)
+        lines = [self._line([template]) for template in statements.ADDING * 2]
+        if self._is_mixed:  # a new element would get the unknown fields of an equal one
+            lines = [
+                line for line in lines if "setdefault" in line or not self._makes_records(line)
+            ]
+        return "write", *([line] for line in lines)
 
     def _step(self) -> Step:
         rng, choice = self._rng, self._rng.random()

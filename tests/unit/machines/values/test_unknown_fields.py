@@ -111,3 +111,13 @@ def test_a_named_tuple_keeps_its_unknown_positions() -> None:
     old = release(Short, first)
     old(lambda m: m.t.update(b=m.t["a"], a=Short("pro")))
     assert release(Long, old)(lambda m: m.t.copy()) == {"a": ("pro", "ann"), "b": ("free", "ann")}
+
+
+def test_a_dict_that_is_stored_inside_an_item_takes_its_unknown_fields_along() -> None:
+    def archive(kind: Any, before: Bench) -> Bench:
+        fields = {"t": dict[str, kind], "years": dict[int, dict[str, kind]]}
+        return Bench(machine(fields), before=before)
+
+    old = archive(Old, rolled_back())
+    old(lambda m: m.years.update({2026: m.t}))
+    assert archive(New, old)(lambda m: m.years[2026]["b"].owner) == "bob"
