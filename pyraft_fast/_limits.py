@@ -48,6 +48,7 @@ TRACKED_PREFIXES_MAX: Final = 256  # per client
 PATTERN_STEPS_MAX: Final = MIB  # like GLOB_STEPS_MAX, per subscription and message
 REPLY_BYTES_MAX: Final = 254 * MIB  # one reply: OUTPUT_BYTES_MAX - 2 * OUTPUT_BYTES_PAUSE
 PIPELINE_COMMANDS_MAX: Final = 10_000  # unanswered commands of one connection before it is paused
+WINDOW_BYTES_MIN: Final = 2 * MIB  # what any sender may have in flight; see `clients.window`
 CALLS_MAX: Final = 100_000  # unanswered in-process commands; as many more may be queued
 MONITORS_MAX: Final = 16  # clients in MONITOR
 SLOW_LOG_MAX: Final = 10_000  # commands in the slow log

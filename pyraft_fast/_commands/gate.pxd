@@ -13,6 +13,7 @@ cdef class Signature:
     cdef public bint needs_data
     cdef public bint before_auth
     cdef public bint is_internal
+    cdef public bint runs_program
     cdef public object refusal
     cdef public object grows
     cdef public object unwrap

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec
+from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec, Source
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words, arity_error
@@ -40,6 +40,7 @@ class Signature:
         self.write = self.read = False
         self.needs_data = False  # although it is neither, like SUBSCRIBE
         self.before_auth = False
+        self.runs_program = False  # a script, a handler or a machine, which may take any time
         self.is_internal = False  # only the program may call it
         self.refusal: RaftException | None = None  # for example, some nodes lack the command
         self.grows: Callable[[Words], bool] | None = None  # whether it may take more memory
@@ -57,6 +58,7 @@ class Signature:
         self.write, self.read = spec.kind == WRITE, spec.kind == READ
         self.needs_data, self.before_auth = spec.needs_data, spec.before_auth
         self.is_internal = spec.is_internal
+        self.runs_program = spec.runs_script or spec.source is not Source.BUILT_IN
 
 
 def signature_of(spec: CommandSpec) -> Signature:

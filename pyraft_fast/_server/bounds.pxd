@@ -8,3 +8,4 @@ cdef class Bounds:
     cdef public Py_ssize_t output_bytes_pause
     cdef public Py_ssize_t pipeline_commands_max
     cdef public Py_ssize_t unanswered_bytes_max  # command bytes at which we wait for answers
+    cdef public Py_ssize_t window_bytes_min

@@ -23,6 +23,7 @@ class Bounds:
         self.output_bytes_pause = _limits.OUTPUT_BYTES_PAUSE
         self.pipeline_commands_max = _limits.PIPELINE_COMMANDS_MAX
         self.unanswered_bytes_max = 2 * _limits.COMMAND_BYTES_MAX
+        self.window_bytes_min = _limits.WINDOW_BYTES_MIN
 
 
 bounds: Final = Bounds()

@@ -16,12 +16,14 @@ class DeferredCall:
         self._loop, self._action, self._seconds = loop, action, seconds
         self._handle: asyncio.Handle | None = None
         self.is_due = False
+        self.asked_at = 0.0  # in the loop's time, if there is a delay
 
     def __call__(self) -> None:
         if self.is_due:
             return
         self.is_due = True
         if self._seconds:
+            self.asked_at = self._loop.time()
             self._handle = self._loop.call_later(self._seconds, self._run)
         else:
             self._handle = self._loop.call_soon(self._run)

@@ -21,6 +21,7 @@ from pyraft_fast._native import _wire
 from pyraft_fast._raft import log, replication
 from pyraft_fast._raft.work import RaftConfig
 from pyraft_fast._server.apply import applier
+from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.dispatch import command_stats
 from pyraft_fast._server.link import requests
@@ -109,6 +110,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
         (reader, "READ_AHEAD_BYTES", shape.read_ahead),
         (pipe, "READ_BYTES", shape.read_bytes),
         (propose, "PENDING_BATCHES_MAX", shape.pending_batches),
+        (bounds, "window_bytes_min", shape.window_bytes),
         *(
             ()
             if os.environ.get(SHIPPED_SIZES) or os.environ.get(COMPILED)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
+from pyraft_fast._limits import WINDOW_BYTES_MIN
 from pyraft_fast._native._entry import HEADER_SIZE
 from tests.sim import features
 
@@ -54,6 +55,7 @@ class Shape:
     log_max: int = 1000
     segment_bytes: int = 16384
     ring_bytes: int = 65536
+    window_bytes: int = WINDOW_BYTES_MIN
     chunk_bytes: int = 1024
     tail_entries: int = 10
     answer_seconds: float = 1.0
@@ -119,6 +121,7 @@ def draw(rng: Random, options: Options, faults: dict[str, int], kinds: Collectio
     shape.segment_bytes = rng.choice([4096, 8192, 65536])
     shape.read_ahead = {4096: HEADER_SIZE, 8192: 300, 65536: 65536}[shape.segment_bytes]
     shape.ring_bytes = rng.choice([4096, 16384, 65536])
+    shape.window_bytes = {4096: 1, 16384: 512, 65536: WINDOW_BYTES_MIN}[shape.ring_bytes]
     shape.chunk_bytes = rng.choice([64, 256, 4096])
     shape.tail_entries = rng.choice([0, 3, 20, 200])
     shape.answer_seconds = rng.choice([0.5, 1.0, 2.0])

@@ -4,12 +4,17 @@ from pyraft_fast._server.reads.reader cimport Reader
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller, Gate
 from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.bounds cimport Bounds
+from pyraft_fast._server.clients.window cimport Window
+
+cdef Bounds bounds
 
 
 cdef class Call(Origin):
     cdef public object words, future, value
     cdef public Py_ssize_t offset
     cdef public CallQueue calls
+    cdef bint is_in_window
 
     cpdef finish(self, value)
 
@@ -17,7 +22,11 @@ cdef class Call(Origin):
 cdef class CallQueue:
     cdef public Reader reader
     cdef public Py_ssize_t count
-    cdef public object held
+    cdef public object held, backlog, retry_soon
+    cdef object _loop
+    cdef Window _window
+    cdef long long _backlog_bytes, _writes_waiting, _writes_answered
+    cdef double _throttled_at
     cdef object _rows
     cdef set _idle
     cdef object _retry_later
@@ -27,8 +36,15 @@ cdef class CallQueue:
 
     @cython.locals(row=BoundCommand, gate=Gate, is_sent=bint)
     cpdef bint send_direct(self, Call call, double now) except -1
+    @cython.locals(row=BoundCommand)
     cpdef submit(self, Call call)
+    cdef _row_of(self, Call call)
+    cdef _admit(self, Call call, BoundCommand row)
+    cdef bint _is_throttled(self) except -1
+    cdef finished(self, Call call)
+    cpdef bint is_holding(self) except -1
     cpdef bint lets_go(self, Call call, value) except -1
-    cdef bint _try(self, Call call) except -1
+    @cython.locals(added_bytes=cython.longlong)
+    cdef bint _try(self, Call call, BoundCommand row) except -1
     cdef _queue(self, Call call, BoundCommand row)
     cdef _write(self, Call call, offset)

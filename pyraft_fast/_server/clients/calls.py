@@ -1,7 +1,11 @@
-"""Commands that the program itself sends, each as if on a connection of its own."""
+"""Commands that the program itself sends, each as if on a connection of its own.
+
+All its writes share one `Window`. Those beyond it wait in a backlog, which reads may overtake.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
@@ -10,6 +14,9 @@ from pyraft_fast._commands.gate import WAIT, Caller
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
+from pyraft_fast._server.bounds import bounds
+from pyraft_fast._server.clients.window import Window
+from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.dispatch.table import DispatchTable
@@ -33,6 +40,10 @@ def _late_answer(value: object) -> object:
     return None if value is NIL_ARRAY else handed_out(value)
 
 
+def _size_of(words: Words) -> int:
+    return sum([len(word) for word in words if isinstance(word, (str, bytes))])
+
+
 class Call(Origin):
     """One in-process command and the future of its answer."""
 
@@ -42,6 +53,7 @@ class Call(Origin):
         self.offset = offset
         self.future = future
         self.calls: CallQueue | None = None  # while it counts there
+        self.is_in_window = False
         self.value: Any = NO_ANSWER
 
     def deliver(self, value: object, source: object) -> None:
@@ -60,7 +72,7 @@ class Call(Origin):
         """Give the future its answer, or let it follow the future that the handler returned."""
         self.value = NO_ANSWER
         if self.calls is not None:
-            self.calls.count -= 1
+            self.calls.finished(self)
             self.calls = None
         if isinstance(value, Future):
             self.future.follow(value, _late_answer)
@@ -78,11 +90,19 @@ class CallQueue:
     """Takes calls through the gate, in their order. Loop thread only, except for `send_direct`."""
 
     def __init__(
-        self, rows: DispatchTable, reader: Reader, retry_later: Callable[[], None]
-    ) -> None:
+        self, loop: asyncio.AbstractEventLoop, rows: DispatchTable, reader: Reader,
+        retry_later: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self._loop = loop
         self.reader = reader
         self.count = 0  # of unanswered reads and writes
         self.held: deque[Call] = deque()  # the gate told them to wait
+        self.backlog: deque[Call] = deque()  # writes that wait for the window, before the gate
+        self._backlog_bytes = 0
+        self._throttled_at = 0.0
+        self._window = Window(reader.proposer, reader.read_queue.steady_ns)
+        self._writes_waiting = self._writes_answered = 0  # that have passed the window
+        self.retry_soon = DeferredCall(loop, self.retry)
         self._rows, self._idle = rows, rows.executor.idle
         self._retry_later = retry_later
         self._program = Caller(LEADERLESS_SECONDS_MAX)
@@ -94,15 +114,63 @@ class CallQueue:
         """Run a command of the program."""
         if self.held:
             self.retry()
+        row = self._row_of(call)
+        if row is not None and row.whole.write and (self.backlog or self._is_throttled()):
+            self._add_to_backlog(call)
         else:
+            self._admit(call, row)
+
+    def _row_of(self, call: Call) -> Any:
+        return self._rows.find_at(call.offset, call.words[0]) if call.words else None
+
+    def _admit(self, call: Call, row: BoundCommand | None) -> None:
+        if not self.held:
             self._program.deadline = 0.0
-        if self._try(call):
+        if self._try(call, row):
             return
         if len(self.held) >= CALLS_MAX:
             call.finish(too_many_calls())
         else:
             self.held.append(call)
             self._retry_later()
+
+    def _is_throttled(self) -> bool:
+        """Whether a write must wait for earlier ones. It need not, if it is bound to fail."""
+        proposer = self.reader.proposer
+        if self.reader.gate.closed is not None or proposer.is_stuck():
+            return False
+        return proposer.full or self._window.is_full(self._writes_answered, self._writes_waiting)
+
+    def _add_to_backlog(self, call: Call) -> None:
+        if len(self.backlog) >= CALLS_MAX or self._backlog_bytes >= bounds.input_bytes_max:
+            call.finish(too_many_calls())
+            return
+        if not self.backlog:
+            self._throttled_at = self._loop.time()
+        self.backlog.append(call)
+        self._backlog_bytes += _size_of(call.words)
+
+    def _drain_backlog(self) -> None:
+        while self.backlog and not self._is_throttled():
+            call = self.backlog.popleft()
+            self._backlog_bytes -= _size_of(call.words)
+            self._admit(call, self._row_of(call))
+            if self.reader.proposer.is_stuck():
+                self.reader.proposer.backdate(self._throttled_at)
+        self._throttled_at = self._loop.time()
+
+    def finished(self, call: Call) -> None:
+        """A queued call has its answer, which may make room for the backlog."""
+        self.count -= 1
+        if call.is_in_window:
+            self._writes_waiting -= 1
+            self._writes_answered += 1
+            if self.backlog:
+                self.retry_soon()
+
+    def is_holding(self) -> bool:
+        """Whether any call waits for the gate or the window."""
+        return bool(self.held or self.backlog)
 
     def send_direct(self, call: Call, now: float) -> bool:
         """Propose a plain write from the thread that calls it; see `Proposer.delegate`.
@@ -137,23 +205,23 @@ class CallQueue:
         reader = self.reader
         if reader.holder is not None and reader.holder.hold(call, value):
             return False
-        if self.count == 1 and not self.held and reader.gate.closed is None:
+        if self.count == 1 and not self.is_holding() and reader.gate.closed is None:
             reader.proposer.delegate()
         return True
 
     def retry(self) -> None:
-        """Ask the gate again about the calls that wait."""
+        """Go on with the calls that wait for the gate, and then with the backlog."""
         while self.held:
             call = self.held.popleft()
-            if not self._try(call):
+            if not self._try(call, self._row_of(call)):
                 self.held.appendleft(call)
                 self._retry_later()
                 return
             self.reader.backdate(self._program.waits_since)
+        self._drain_backlog()
 
-    def _try(self, call: Call) -> bool:
+    def _try(self, call: Call, row: Any) -> bool:
         words = call.words
-        row: Any = self._rows.find_at(call.offset, words[0]) if words else None
         verdict = self.reader.gate.admit(self._program, None if row is None else row.whole, words)
         if verdict is WAIT:
             return False
@@ -169,7 +237,12 @@ class CallQueue:
         elif self.count >= CALLS_MAX:
             call.finish(too_many_calls())
         else:
+            added_bytes = self.reader.proposer.added_bytes
             self._queue(call, row)
+            if row.write and call.calls is not None:
+                call.is_in_window = True
+                self._writes_waiting += 1
+                self._window.add(row, self.reader.proposer.added_bytes - added_bytes)
         return True
 
     def resume(self, call: Call, row: BoundCommand) -> None:

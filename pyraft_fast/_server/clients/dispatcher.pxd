@@ -5,6 +5,7 @@ from pyraft_fast._server.clients.client_state cimport InputBuffer
 from pyraft_fast._server.clients.connection cimport Connection
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.transactions cimport Transaction
+from pyraft_fast._server.clients.window cimport Window
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._server.reads.reader cimport Reader
@@ -20,6 +21,8 @@ cdef class Dispatcher:
     cdef readonly Connection connection
     cdef readonly InputBuffer input
     cdef Front _front
+    cdef Window _window
+    cdef double _throttled_at
 
     @cython.locals(front=Front, was_last=bint, sends=bint, asks=bint)
     cpdef data_received(self, bytes data)
@@ -27,13 +30,13 @@ cdef class Dispatcher:
     cpdef handle_input(self, Py_ssize_t size)
     @cython.locals(client=Connection)
     cpdef pump(self)
-    @cython.locals(client=Connection, commands=list, taken=Py_ssize_t)
+    @cython.locals(client=Connection, commands=list, taken=Py_ssize_t, throttled_at=double)
     cdef _dispatch(self)
     @cython.locals(client=Connection, available=Py_ssize_t, commands=list)
     cdef list _pull(self)
     @cython.locals(
         client=Connection, front=Front, row=BoundCommand, words=list, group=ReadGroup,
-        taken=Py_ssize_t,
+        taken=Py_ssize_t, added_bytes=cython.longlong,
         reader=Reader, proposer=Proposer, transaction=Transaction
     )
     cpdef Py_ssize_t run(self, list commands) except -1

@@ -1,7 +1,7 @@
 """Reads one client's commands, and takes each through the gate to the part that runs it.
 
-It stops taking commands when too many are unanswered, too much output is unread, a command must
-wait for earlier ones, or the node is overloaded. The `Connection` gets the answers.
+It stops taking commands when its `Window` is full, too much output is unread, a command must wait
+for earlier ones, or the node is overloaded. The `Connection` gets the answers.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from pyraft_fast._server.clients import monitor, transactions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.long_reads import in_steps
 from pyraft_fast._server.clients.transactions import Transaction
+from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.rounds import ReadGroup
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
@@ -31,6 +32,8 @@ class Dispatcher:
         self.connection = connection
         self.input = connection.input
         self._front = connection.front
+        self._window = Window(self._front.proposer, self._front.read_queue.steady_ns)
+        self._throttled_at = 0.0  # when the window held back the next command, if it did
 
     # Called by the event loop
 
@@ -138,6 +141,7 @@ class Dispatcher:
     def _dispatch(self) -> None:
         client = self.connection
         was_held, self.input.is_held = self.input.is_held, False
+        throttled_at, self._throttled_at = self._throttled_at, 0.0
         while True:
             commands = self.input.held
             if commands:
@@ -153,11 +157,17 @@ class Dispatcher:
                 and self._front.loop.time() < client.caller.deadline + SWEEP_SECONDS
             ):
                 self._front.reader.backdate(client.caller.waits_since)
+            if throttled_at and self._front.proposer.is_stuck():
+                self._front.reader.backdate(throttled_at)
             if client.closing:
                 return
             if taken < len(commands):
                 self.input.held = commands[taken:]
             if client.blocked or self.input.is_held or self._front.proposer.full:
+                return
+            if self._throttled_at:
+                if not client.waiting:  # its reads ran at once; the other clients come first now
+                    self._front.loop.call_soon(self.pump)
                 return
             if len(client.out) > bounds.output_bytes_pause:
                 client.flush()
@@ -196,6 +206,10 @@ class Dispatcher:
         group: ReadGroup | None = None  # shared by consecutive reads
         taken = 0
         for words in commands:
+            if self._window.is_full(client.answered, client.waiting):
+                self._throttled_at = front.loop.time()
+                break
+            added_bytes = proposer.added_bytes
             row = self._find(words[0])
             verdict = front.gate.admit(client.caller, None if row is None else row.whole, words)
             if verdict is not None:
@@ -248,6 +262,7 @@ class Dispatcher:
                 else:
                     client.run_alone(row, words)
             taken += 1
+            self._window.add(row, proposer.added_bytes - added_bytes)
             if client.rows is not front.rows:
                 client.rows.advance(row.name)
             if front.monitors and row.name != "monitor":

@@ -63,7 +63,7 @@ class Front:
         self.host, self.gate, self.proposer = reader.host, reader.gate, reader.proposer
         self.read_queue = reader.read_queue
         self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
-        self.calls = CallQueue(rows, reader, self.retry_later)
+        self.calls = CallQueue(loop, rows, reader, self.retry_later)
         self.clients: dict[int, Connection] = {}
         self.held: dict[Connection, None] = {}  # by the gate, or because the proposer is full
         self.monitors: dict[Connection, None] = {}
@@ -152,8 +152,8 @@ class Front:
         held, self.held = self.held, {}
         for connection in held:
             connection.wake(self.proposer.dirty)
-        if self.calls.held:
-            self.loop.call_soon(self.calls.retry)
+        if self.calls.is_holding():
+            self.calls.retry_soon()
         self.flush_soon()
 
     def halt(self, reason: str) -> None:
@@ -169,7 +169,7 @@ class Front:
             client.waiting or client.unconfirmed or client.input.has_commands()
             for client in clients
         )
-        return not (self.calls.count or self.calls.held or any(busy))
+        return not (self.calls.count or self.calls.is_holding() or any(busy))
 
     def close_clients(self) -> None:
         """Flush and close all connections."""

@@ -58,6 +58,7 @@ class HeldReplies:
         self._arm = arm
         self._held: deque[HeldReply] = deque()
         self._nbytes = 0
+        self._released_at = float("-inf")
 
     @property
     def idle(self) -> bool:
@@ -87,10 +88,13 @@ class HeldReplies:
         while held and held[0].due <= agreed:
             first = held.popleft()
             self._nbytes -= first.nbytes
+            self._released_at = self._loop.time()
             first.receiver.release(first.answer)
 
     def sweep(self, now: float) -> None:
-        """Drop the replies that have waited too long."""
+        """Drop the replies that have waited too long, unless earlier ones are being confirmed."""
+        if now < self._released_at + ANSWER_SECONDS:
+            return
         while self._held and self._held[0].deadline <= now:
             self._lapse_first()
 

@@ -65,6 +65,7 @@ def wrap_once(rows: KnownRows, whole: BoundCommand) -> BoundCommand:
         WRAPPED_AT + 1,
         unwrap,
     )
+    whole.runs_program = True  # most of the writes that it carries do
     waiting = _like(whole, whole.function)
     waiting.write, waiting.noop = True, noop_reply
     row = _like(whole, begin)

@@ -242,6 +242,13 @@ class ReadQueue:
         counted.at_once.count += group.count
         group.confirm(self._dirty)
 
+    def restart_timeouts(self) -> None:
+        """This node is at work on what comes before the waiting reads."""
+        deadline = self._time() + ANSWER_SECONDS
+        behind = [item[2] for item in self.behind]
+        for group in (*self._asked.values(), *behind, self.linearizable.open, self.lease.open):
+            group.deadline = deadline
+
     def sweep(self, now: float) -> None:
         """Fail overdue reads. Unlike writes, they cannot take effect later."""
         # While there is a leader an open group is asked for at the end of the turn.

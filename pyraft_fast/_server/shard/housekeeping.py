@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.guard import Guard
 from pyraft_fast._server.digests.outcomes import OutcomeLog
@@ -25,6 +26,7 @@ from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._server.writes.propose import Proposer
 
 JOB_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
+LATE_SECONDS: Final = 0.5  # an entry or a timer that is this late has waited behind other work
 
 
 class TimedParts(Protocol):
@@ -38,6 +40,7 @@ class TimedParts(Protocol):
     read_queue: ReadQueue
     reader: Reader
     applier: Applier
+    clocks: Clocks
     guard: Guard
     outcomes: OutcomeLog
     memory: Memory
@@ -55,6 +58,7 @@ class Housekeeping:
         self._host, self._loop, self._parts = host, loop, parts
         self._takeover, self._repair, self.arm = takeover, repair, arm
         self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
+        self._swept_index = 0
 
     def begin(self) -> None:
         self._repair.begin()
@@ -65,15 +69,32 @@ class Housekeeping:
     def sweep(self) -> None:
         """Answer overdue commands. It repeats as long as any are pending."""
         parts, requests, now = self._parts, self._parts.link.requests, self._loop.time()
+        was_held_up = now - self.arm.asked_at >= LATE_SECONDS
+        if parts.read_queue.serving and (was_held_up or self._has_backlog()):
+            parts.proposer.restart_timeouts()
+            parts.read_queue.restart_timeouts()
+        self._swept_index = parts.applier.index
+        # Answers that arrived while the loop was held up may not have been read yet.
+        polled_at = self.arm.asked_at if was_held_up else now
         self._takeover.sweep()
         parts.proposer.sweep(now)
         parts.read_queue.sweep(now)
-        requests.sweep(now)
+        requests.sweep(polled_at)
         parts.reader.sweep(now)
         parts.turn.settle()
-        held = parts.guard.sweep(now) or parts.state.is_loading
+        held = parts.guard.sweep(polled_at) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
             self.arm()
+
+    def _has_backlog(self) -> bool:
+        """Whether the node is applying entries that have waited for it, a link or a disk.
+
+        Fresh entries of other nodes do not count: they have overtaken this node's commands.
+        """
+        applier = self._parts.applier
+        if applier.index == self._swept_index:
+            return False
+        return self._parts.clocks.now_ms() - applier.time_ms >= LATE_SECONDS * 1000
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         parts = self._parts

@@ -132,7 +132,7 @@ class Shard:
             arm, owner, lambda: self.stage.wake(),
         )  # fmt: skip
         self._repair = Repair(host, loop, settings, self)
-        self.watchdog = Watchdog(host, settings, link, system, self.proposer.restart_timeouts)
+        self.watchdog = Watchdog(host, settings, link, system, self.proposer.stage_is_busy)
         self.supervisor = CallSupervisor(
             host, settings, versions.executor, link, self.watchdog,
             lambda: self.roles.reported.term, system,
@@ -143,7 +143,7 @@ class Shard:
         )  # fmt: skip
         self.takeover = Takeover(
             host, self.proposer, link, self.roles, self.availability, self.events,
-            self.stage.extend_pause,
+            self.stage.extend_pause, self.reader.catch_up,
         )  # fmt: skip
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle

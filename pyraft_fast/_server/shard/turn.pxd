@@ -21,7 +21,7 @@ cdef class Turn:
     cdef Stage _stage
     cdef object _monotonic, _store, _lock, _guard, _track, _stall, _deadline
     cdef object _expiry, _saving, _changes, _channels, _outcomes, _rows
-    cdef object _roles, _availability, _loader, _versions, _apply_failed
+    cdef object _roles, _availability, _loader, _apply_failed
 
     cdef bint _may_apply(self) except -1
     @cython.locals(packed=cython.longlong, horizon_ms=cython.longlong, is_sole_voter=bint)
@@ -36,7 +36,7 @@ cdef class Turn:
     @cython.locals(until=double, deferred=dict)
     cdef _apply_slice(self)
     @cython.locals(applier=Applier, taken=Queue)
-    cdef bint _drain_some(self, consensus) except -1
+    cdef bint _drain_some(self, consensus, double until) except -1
     cdef _apply(self, record)
     @cython.locals(has_waiters=bint)
     cpdef settle(self)

@@ -33,7 +33,6 @@ from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.stage.stage import Stage
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
-from pyraft_fast._server.upgrades.versions import Versions
 
 SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
 TAKE_BYTES: Final = MIB // 4
@@ -45,7 +44,6 @@ class TurnParts(Protocol):
 
     state: ShardState
     dirty: list[Origin]
-    versions: Versions
     rows: DispatchTable
     guard: Guard
     stall: ApplyStall
@@ -78,7 +76,7 @@ class Turn:
         self._state, self._dirty, self._applier = shard.state, shard.dirty, shard.applier
         self._store, self._lock = store, shard.read_queue.lock
         self._roles, self._availability = shard.roles, shard.availability
-        self._loader, self._versions = shard.loader, shard.versions
+        self._loader = shard.loader
         self._apply_failed = shard.apply_failed
         self._guard, self._track, self._stall = shard.guard, shard.guard.track, shard.stall
         self._stage, self._expiry, self._saving = shard.stage, shard.expiry, shard.saving
@@ -175,7 +173,9 @@ class Turn:
         until = self._monotonic() + SLICE_SECONDS
         deferred = self._changes.deferred = {}
         try:
-            while self._state.consensus is not None and self._drain_some(self._state.consensus):
+            while self._state.consensus is not None:
+                if not self._drain_some(self._state.consensus, until):
+                    break
                 if self._monotonic() > until:
                     self.drain_soon()
                     break
@@ -197,14 +197,14 @@ class Turn:
         """Apply all records left in the ring. Any that we cannot run stay in the log."""
         with self._lock:
             try:
-                while self._may_apply() and self._drain_some(consensus):
+                while self._may_apply() and self._drain_some(consensus, math.inf):
                     continue
             except Exception as error:
                 self._apply_failed(error)
             if not self._state.has_failed:
                 self._guard.turn()
 
-    def _drain_some(self, consensus: Consensus) -> bool:
+    def _drain_some(self, consensus: Consensus, until: float) -> bool:
         """Apply one portion of the ring. Returns False if nothing more can be applied."""
         applier, stall, taken = self._applier, self._stall, self._take(consensus)
         while taken.size and not self._state.is_loading:
@@ -223,8 +223,7 @@ class Turn:
                     self._loader.load(path, consensus)
                 elif consensus is self._state.consensus:  # it offers no other until it hears this
                     consensus.applied(applier.index)
-            elif taken.size and self._versions.has_migrated:  # short entries, but slow to apply
-                self._versions.has_migrated = False
+            elif taken.size and self._monotonic() > until:  # short entries can be slow to apply
                 return True
         if not taken.size:  # even during a load: the next record may be a long time coming
             consensus.release()

@@ -306,10 +306,18 @@ class Stage:
             if not (is_known or self._start(staged)):
                 break
             del self._queue[staged.key]
+            if len(self._queue) > 1:
+                self._move_to_back(staged.session)
             if self._monotonic() > until:
                 self.soon()
                 break
         self.is_busy = bool(self._queue or flight)
+
+    def _move_to_back(self, session: tuple[int, int]) -> None:
+        """Let the nodes take turns, so that none of them times out behind another's backlog."""
+        for queued in list(self._queue.values()):
+            if queued.session == session:
+                self._queue[queued.key] = self._queue.pop(queued.key)
 
     def _has_room(self) -> bool:
         flight = self._flight

@@ -6,6 +6,10 @@ keeps sending notes, so the write is not started elsewhere and its caller does n
 Timers, leader tasks and eviction need that process too. So a follower without a batch does the
 same, more slowly, once the leader no longer reports that it is ready.
 
+A member judges the leader only if it has itself caught up. Its note and the reply may be stuck
+behind megabytes on a slow link. So a read round follows each note over the same links, and the time
+until this node has applied that round's index does not count.
+
 The next leader runs the call that was in progress in a child process (`suspects`). In case it has
 not heard of that call, nodes are more patient after a takeover, and a batch whose callers have
 timed out is never run again. A huge write may keep the GIL for seconds on each leader in turn, so
@@ -25,6 +29,7 @@ from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast.future import Future
 
 # Sweeps are counted instead of seconds, so that this node's own pauses blame nobody else.
 PROBE_SWEEPS: Final = 6
@@ -42,11 +47,14 @@ class Takeover:
     def __init__(
         self, host: Host, proposer: Proposer, link: Link, roles: Roles,
         availability: Availability, events: Events, on_busy: Callable[[], None],
+        catch_up: Callable[[], Future],
     ) -> None:  # fmt: skip
         self._host = host
         self._proposer, self._link, self._roles = proposer, link, roles
         self._availability, self._events = availability, events
         self._on_busy = on_busy  # another node is computing
+        self._catch_up = catch_up
+        self._round: Future | None = None  # that followed the last probe
         self._watched = (0, 0)  # the term, and the oldest pending batch
         self._silent = self._stuck = 0  # sweeps
         self._unready_seconds = 0
@@ -76,10 +84,28 @@ class Takeover:
         if not (is_unready and role.role == "follower" and self._availability.may_compute()):
             self._unready_seconds = 0
             return
+        if not self._has_caught_up():
+            return
         self._unready_seconds += 1
-        self._link.send_note(role.leader_nid, PROBE)
+        self._probe(role)
         if self._unready_seconds > UNREADY_SECONDS * self._patience:
             self._take_over(role)
+
+    def _probe(self, role: RoleStatus) -> None:
+        if role.leader_nid == self._host.nid and self._availability.may_compute():
+            self._silent = 0
+            return
+        self._link.send_note(role.leader_nid, PROBE)
+        self._round = self._catch_up()
+
+    def _has_caught_up(self) -> bool:
+        """Whether the round behind the last probe has passed. One that failed is repeated."""
+        if self._round is None:
+            return True
+        if not self._round.done():
+            return False
+        self._round = None if self._round.value is True else self._catch_up()
+        return self._round is None
 
     def _grow_wary(self) -> None:
         """Several nodes may ask for the same takeover."""
@@ -95,13 +121,15 @@ class Takeover:
         if watched != self._watched or not (watched[1] and role.serving):
             self._watched, self._silent, self._stuck, self._resend_at = watched, 0, 0, RESEND_SWEEPS
             return
+        if not self._has_caught_up():
+            return
         self._stuck += 1
         if self._stuck == self._resend_at:
             self._resend_at *= 2
             self._proposer.resend()
         self._silent += 1
         if self._silent % PROBE_SWEEPS == 0:
-            self._link.send_note(role.leader_nid, PROBE)
+            self._probe(role)
         if self._silent >= TAKEOVER_SWEEPS * self._patience:
             self._take_over(role)
 
@@ -125,7 +153,7 @@ class Takeover:
         elif note == BUSY:
             self._silent = self._stuck = self._calm_seconds = self._unready_seconds = 0
             self._is_leader_busy = True
-            self._proposer.restart_timeouts()
+            self._proposer.stage_is_busy()
             self._on_busy()
         elif note == ALIVE and nid == self._roles.current.leader_nid:
             self._silent = self._unready_seconds = 0

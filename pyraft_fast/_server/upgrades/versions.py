@@ -161,7 +161,6 @@ class Versions:
         self._asked_level = LEVEL_MIN
         self._warned: set[str] = set()
         self.folder = folder
-        self.has_migrated = False  # a step was applied; the shard resets it
         machines = getattr(host, "machines", None)
         self.machines: MachineVersions = (
             MachineVersions() if machines is None else machines.versions
@@ -562,7 +561,6 @@ class Versions:
             raise lacking(self.host.store.version, f"machine {machine!r}", meaning, is_begun=True)
         if machine:
             self.used[f"{machine}.{MIGRATE}"] = int(version)
-        self.has_migrated = True
         return function
 
     def is_settling(self) -> bool:

@@ -41,6 +41,10 @@ cdef class Proposer:
     cdef public Times commits
     cdef public unsigned long long _timed
     cdef public long long _timed_ns
+    cdef double _timed_at
+    cdef readonly double round_trip_seconds
+    cdef bint _has_round_trip, _has_progressed, _has_timed_out
+    cdef readonly long long added_bytes
     cdef public object _resent_after
     cdef object _shortcut
     cdef bint _was_lone
@@ -90,3 +94,7 @@ cdef class Proposer:
     cpdef list applied(self, unsigned long long number)
     @cython.locals(batch=SentBatch)
     cdef SentBatch _next_sent(self)
+    cdef void _grown_to(self, OpenBatch batch, Py_ssize_t nbytes) noexcept
+    cpdef bint is_stuck(self) except -1
+    @cython.locals(seconds=double, quickest=double)
+    cdef _end_timing(self)

@@ -8,6 +8,9 @@ A client's error depends on whether its batch got a number. If not, the write su
 (CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
 the log accepts a session only without gaps.
 
+Time limits measure the absence of progress: whenever one of these batches is applied, the limits of
+those behind it begin again.
+
 While the program sends one write at a time, the idle proposer is *delegated* to its threads. One of
 them may then send the next batch itself, which saves waking the serving thread. The loop takes the
 proposer back before it touches the session.
@@ -55,6 +58,7 @@ GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is 
 UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
 BATCH_CALLS_MAX: Final = 64  # to machines; if one item that they saw expires, all run again
 TIMED_ONE_IN: Final = 8  # batches; a power of two
+ROUND_TRIP_SECONDS_MAX: Final = 0.5  # a commit that takes longer was held up by more than distance
 
 
 def timeout_clock(now: float, serving: bool) -> float:
@@ -96,6 +100,12 @@ class Proposer:
         self.commits = Times()  # from sending a batch to applying it here; one is timed at a time
         self._timed = 0  # its number
         self._timed_ns = 0  # when it left
+        self._timed_at = 0.0  # the loop's time of its first command
+        self.round_trip_seconds = 0.0  # the quickest of those commits under this leader
+        self._has_round_trip = False
+        self.added_bytes = 0  # of all writes so far
+        self._has_progressed = False  # a batch was applied since the last sweep
+        self._has_timed_out = False  # and no batch has been applied since
         self._resent_after = -1  # last applied number when everything was re-sent for a gap
         self._shortcut: Shortcut | None = None
         self._was_lone = False  # the batch that was applied last had a single command
@@ -119,12 +129,16 @@ class Proposer:
         if origin.noop_writes:
             self.propose_queued(origin)
         batch = self.open
-        batch.nbytes = add_command(batch.commands, words, offset)
+        self._grown_to(batch, add_command(batch.commands, words, offset))
         self._enter(origin, batch, 1)
         batch.ops.append(origin)
         if self._codes:
             self._note_calls(batch, offset, words)
         self._close_full(batch)
+
+    def _grown_to(self, batch: OpenBatch, nbytes: int) -> None:
+        self.added_bytes += nbytes - batch.nbytes
+        batch.nbytes = nbytes
 
     def is_intact(self) -> bool:
         """False if `write` was cut short. Later answers would go to the wrong clients."""
@@ -200,7 +214,7 @@ class Proposer:
             self._close()  # they may fit into one of their own
             nbytes = self.open.commands.add_all(writes)
         batch = self.open
-        batch.nbytes = nbytes
+        self._grown_to(batch, nbytes)
         self._enter(sender, batch, 1)
         sender.count_piggybacks(len(commands) - len(writes))
         for offset, words in writes if self._codes else ():
@@ -439,14 +453,22 @@ class Proposer:
         return self._sent.at(0).number if self._staged_number else 0
 
     def restart_timeouts(self) -> None:
-        """The pending batches are held up by a slow write, which does not count against them."""
+        """The cluster is at work on what comes before the pending batches."""
         self.reclaim()
+        now = self._time()
+        for sent in self._sent:
+            sent.deadline = now + ANSWER_SECONDS
+        for batch in (*self._unsent, self.open):
+            batch.born = now
+
+    def stage_is_busy(self) -> None:
+        """A slow call holds up the stage, which does not count against the batches that need it."""
         if self._staged_number:
-            now = self._time()
-            for sent in self._sent:
-                sent.deadline = now + ANSWER_SECONDS
-            for batch in (*self._unsent, self.open):
-                batch.born = now
+            self.restart_timeouts()
+
+    def is_stuck(self) -> bool:
+        """Whether a new write is likely to time out."""
+        return self._has_timed_out or not self.serving
 
     def _keep(self, sent: SentBatch) -> None:
         """Make a batch the newest of the session."""
@@ -455,10 +477,12 @@ class Proposer:
         self._sent_bytes += sent.nbytes
         if not self._timed and sent.number % TIMED_ONE_IN == 1:
             self._timed, self._timed_ns = sent.number, monotonic_ns()
+            self._timed_at = sent.deadline - ANSWER_SECONDS
 
     def resend(self) -> None:
         """Resend all unapplied batches in order, after a gap or a change of leader or link."""
         self.stop_growing()  # both copies must stay identical
+        self._timed, self._has_round_trip = 0, False
         for batch in self._sent:
             self._propose(batch)
 
@@ -538,14 +562,22 @@ class Proposer:
         if batch.number != number:
             check(False, "batches apply in order", batch.number, number)
         if batch.number == self._timed:
-            self._timed = 0
-            self.commits.add(monotonic_ns() - self._timed_ns, 1)
+            self._end_timing()
+        self._has_progressed, self._has_timed_out = True, False
         if self._unsent.size or self.full or (self._returned_number and self.open.ops):
             self._schedule()
         if number > self._returned_number:
             self._returned_number = 0
         self._was_lone = batch.count == 1 and not batch.code
         return batch.ops
+
+    def _end_timing(self) -> None:
+        self._timed = 0
+        self.commits.add(monotonic_ns() - self._timed_ns, 1)
+        seconds = max(self._time() - self._timed_at, 0.0)  # the loop's clock is coarse
+        quickest = self.round_trip_seconds if self._has_round_trip else ROUND_TRIP_SECONDS_MAX
+        if seconds < quickest:
+            self.round_trip_seconds, self._has_round_trip = seconds, True
 
     def _next_sent(self) -> SentBatch:
         batch = self._sent.popleft()
@@ -609,8 +641,11 @@ class Proposer:
 
         A later batch can be due first if it inherited a deadline (`_counts_from`).
         """
+        has_progressed, self._has_progressed = self._has_progressed, False
         if self.is_delegated:
             return
+        if has_progressed:
+            self.restart_timeouts()
         now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS
         is_open_late = bool(self.open.ops) and self.open.born <= oldest
@@ -647,6 +682,7 @@ class Proposer:
         for batch in islice(self._sent, count):
             if batch.ops:
                 ops, batch.ops = batch.ops, None
+                self._has_timed_out = True
                 self._refuse(ops, error)
 
     @property

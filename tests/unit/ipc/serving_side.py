@@ -212,7 +212,7 @@ class Server(Shard):
             halted=False, loading=False, done=lambda *_: True, turn=idle,
             receive=idle, drop=idle, hold=idle, notify=idle, note=idle,
             go_on=idle, log_error=idle,
-            applied=idle, update_status=idle, has_migrated=False, is_settled=True,
+            applied=idle, update_status=idle, is_settled=True,
             begin=idle, all_touched=idle, is_busy=False, add=idle, resend=idle,
             removed=0, resume=idle, open=idle,
             entries_skipped=idle, currency_changed=idle,
