@@ -123,6 +123,9 @@ class _Store(argparse.Action):
 
     def __call__(self, parser: Any, args: argparse.Namespace, value: Any, flag: Any = None) -> None:
         value = True if self.nargs == 0 else value
+        # A repeated -e adds to the list. The one that the launcher of groups appends is complete.
+        if self.const == "ensemble" and "ensemble" in args.raft_given and not is_launched():
+            value = f"{args.raft_given['ensemble']},{value}"
         setattr(args, self.dest, value)
         args.raft_given = {**args.raft_given, self.const or self.dest: value}
 

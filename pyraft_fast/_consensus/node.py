@@ -27,6 +27,7 @@ from pyraft_fast._consensus.membership import rollback_detector
 from pyraft_fast._consensus.membership.announcer import Announcer
 from pyraft_fast._consensus.membership.control import Control
 from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, Probe, ProbeReply
+from pyraft_fast._consensus.membership.other_clusters import OtherClusters
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of
 from pyraft_fast._consensus.promise_file import PromiseFile
@@ -111,6 +112,7 @@ class ConsensusNode:
         )
         self.server = PeerServer(self)
         self.links = PeerLinks(self, self._rng)
+        self._other_clusters = OtherClusters(self.log)
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_ending = False
 
@@ -150,7 +152,7 @@ class ConsensusNode:
         self._spawn(self._watch.run())
         if settings.replace_after_seconds:
             self._spawn(replace_silent(driver, settings.replace_after_seconds))
-        await Announcer(driver, control, self, settings, self.links).run()
+        await Announcer(driver, control, self, settings, self.links, self._other_clusters).run()
 
     async def _find_cluster(self, found: recovery.FolderContents) -> None:
         settings, system = self._settings, self._system
@@ -330,6 +332,7 @@ class ConsensusNode:
         if self._driver is not None:
             value = status_of(self._driver, self.identity, self._settings.fsync, self.links.is_up)
             value["links_unproven"] = self.server.unproven()
+            value["other_clusters"] = self._other_clusters.addresses()
         value["credentials"] = [] if self.auth is None else self.auth.info()
         return value
 
@@ -475,8 +478,10 @@ class ConsensusNode:
     async def answer(self, op: str, args: dict[str, object]) -> dict[str, object]:
         """Answer a request of another node. Raises RaftException."""
         if op == "PROBE":
+            probe = convert(args, Probe, "a probe")
             if self._joiner is not None:
-                self._joiner.probed(convert(args, Probe, "a probe"))
+                self._joiner.probed(probe)
+            self._other_clusters.seen(probe.addr, probe.cluster, self.identity.cluster)
             return self._probe_answer().value()
         if op == "INVITE":
             return self._accept_invitation(convert(args, Invitation, "an invitation").addr)

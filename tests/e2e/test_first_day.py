@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import errno
+import io
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -15,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._server.process import engine, startup
+from pyraft_fast._tools.console import status
 from pyraft_fast.errors import CommandError, ConfigError, StartError
 from pyraft_fast.node import RaftNode
 from tests.e2e.cluster import ROOT, Node, children_of, eventually, free_port
@@ -138,7 +141,7 @@ def test_a_listed_node_of_another_cluster_is_reported(
     assert one.join(60)
     assert "another cluster" not in caplog.text
     make(addr=one.addr, ensemble={"2": two.addr}).start()
-    eventually(lambda: f"{two.addr} is listed, but is node 2 of another cluster" in caplog.text)
+    eventually(lambda: f"{two.addr} belongs to another cluster" in caplog.text)
     assert "empty the folder of one and start it with -e" in caplog.text
 
 
@@ -386,3 +389,35 @@ def test_a_node_that_is_stopped_as_soon_as_it_starts_is_stopped(
     monkeypatch.undo()
     node.start()
     assert node.request("ping") == "PONG"
+
+
+def test_nodes_that_were_first_started_alone_all_say_so(nodes: Callable[..., Node]) -> None:
+    first, *others = all_nodes = [nodes(nid).start() for nid in "123"]
+
+    def status_of(node: Node) -> tuple[int, str]:
+        out = io.StringIO()
+        return status.run([node.addr], out), out.getvalue()
+
+    for node in all_nodes:
+        eventually(node.is_ready)
+        node.stop()
+    for node in others:
+        eventually(node.start("-e", first.addr).is_ready)
+    eventually(first.start().is_ready)  # last, and without a list of its own
+    for node in all_nodes:
+        eventually(lambda n=node: "separate clusters" in status_of(n)[1])
+        assert status_of(node)[0] == 3
+        assert "start the other nodes with an empty --dir and with -e" in node.text()
+    for node in others:
+        node.stop()
+        shutil.rmtree(node.folder)
+        node.start()
+    eventually(lambda: first.info()["raft_voters"].count(",") == 2 and status_of(first)[0] == 0)
+
+
+def test_a_repeated_member_list_adds_up(nodes: Callable[..., Node]) -> None:
+    all_nodes = [nodes(nid) for nid in "123"]
+    for node in all_nodes:
+        node.start(*(word for other in all_nodes for word in ("-e", other.addr)))
+    eventually(lambda: all_nodes[0].info()["raft_voters"].count(",") == 2)
+    assert "for 3 nodes" in all_nodes[0].text()

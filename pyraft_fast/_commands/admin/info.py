@@ -18,6 +18,7 @@ are:
 - Security: tls_port, links (how nodes authenticate: "secret", "tls", both or "open"),
   links_unproven (ids of nodes admitted without proof).
 - Lists of ids: voters, learners (all non-voters), observers (learners that are never promoted).
+- other_clusters: the addresses of nodes that list this one or are listed by it, but are no members.
 - members: dicts with nid, addr, role, up and contact_ms. A leader adds match, lag (once known),
   state, inflight_bytes (sent but not acknowledged) and queued_bytes (waiting on the link).
 - Reads served per level: reads_linearizable, reads_lease, reads_max-age, reads_local. A max-age
@@ -82,6 +83,7 @@ _RAFT_LINES: Final = {
     "reads_lease": "reads_lease",
     "reads_max_age": "reads_max-age",
     "reads_local": "reads_local",
+    "other_clusters": "other_clusters",
     "pending_batches": "pending_batches",
     "consensus_pid": "consensus_pid",
     "consensus_restarts": "consensus_restarts",

@@ -13,17 +13,21 @@ import contextlib
 import logging
 from typing import Final
 
+from msgspec import structs
+
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.membership.control import JOIN, OBSERVE, Control
 from pyraft_fast._consensus.membership.join import (
     JOIN_SECONDS_MAX,
     PROBE_SECONDS_MAX,
+    Probe,
     ProbeReply,
     ask_leader,
     join_args,
     read_answer,
 )
+from pyraft_fast._consensus.membership.other_clusters import OtherClusters
 from pyraft_fast._consensus.transport.dialer import Unreachable, ask, look_up
 from pyraft_fast._consensus.transport.handshake import Authenticator
 from pyraft_fast._consensus.transport.identity import PeerHost
@@ -50,11 +54,12 @@ class Announcer:
     """Keeps a member and its cluster informed of each other's addresses."""
 
     def __init__(
-        self, driver: Driver, control: Control, host: PeerHost, settings: Settings, links: PeerLinks
-    ) -> None:
+        self, driver: Driver, control: Control, host: PeerHost, settings: Settings,
+        links: PeerLinks, other_clusters: OtherClusters,
+    ) -> None:  # fmt: skip
         self._driver, self._raft, self._control = driver, driver.raft, control
         self._host, self._me, self._settings, self._links = host, host.identity, settings, links
-        self._strangers: set[str] = set()  # listed nodes of another cluster, already reported
+        self._other_clusters = other_clusters
 
     async def run(self) -> None:
         """Announce this node's address, and keep looking for unreachable members.
@@ -79,7 +84,7 @@ class Announcer:
                 is_announced = True
             is_moved = me is None or me.addr != self._me.addr
             try:
-                if not (is_announced and self._reaches_all()):
+                if self._is_alone() or not (is_announced and self._reaches_all()):
                     await self._find_members()
                 # Try even if no leader is known. There may be one that this node has never heard
                 # of, and that is dialling its old address.
@@ -115,6 +120,9 @@ class Announcer:
         )
         return True
 
+    def _is_alone(self) -> bool:
+        return len(self._raft.membership.members) == 1
+
     def _reaches_all(self) -> bool:
         nids = [member.nid for member in self._raft.membership.members]
         return all(self._links.is_up(nid) for nid in nids if nid != self._me.nid)
@@ -137,14 +145,11 @@ class Announcer:
         raise last
 
     async def _find_members(self) -> None:
-        """Probe the listed addresses, and dial members where they are now.
-
-        Also warn about nodes of other clusters: users may start each node alone, and expect that
-        listing them afterwards will merge them.
-        """
+        """Probe the listed addresses, and dial members where they are now."""
         own = self._me.cluster
+        probe = Probe(addr=self._me.addr, cluster=own) if self._is_alone() else Probe()
         for _, text in self._settings.others:
-            for answer in await _probe_all(text, self._host.auth):
+            for answer in await _probe_all(text, probe, self._host.auth):
                 member = self._raft.membership.get(answer.nid)
                 if (
                     member is not None
@@ -153,18 +158,10 @@ class Announcer:
                     and answer.addr != member.addr
                 ):
                     self._links.hint(answer.nid, answer.addr)
-                if answer.cluster not in (0, own) and text not in self._strangers:
-                    self._strangers.add(text)
-                    self._host.log(
-                        logging.WARNING,
-                        f"{text} is listed, but is node {answer.nid} of another cluster, "
-                        f"{answer.cluster:016x}; this node has files and stays in its own, "
-                        f"{own:016x}. To combine them, empty the folder of one and start it "
-                        "with -e",
-                    )
+                self._other_clusters.seen(answer.addr, answer.cluster, own)
 
 
-async def _probe_all(text: str, auth: Authenticator | None = None) -> list[ProbeReply]:
+async def _probe_all(text: str, probe: Probe, auth: Authenticator | None) -> list[ProbeReply]:
     """Probe every address that `text` resolves to, and return the answers that arrive."""
     answers: list[ProbeReply] = []
     try:
@@ -173,5 +170,6 @@ async def _probe_all(text: str, auth: Authenticator | None = None) -> list[Probe
         return answers
     for address in addresses:
         with contextlib.suppress(Unreachable, ProtocolError, MembershipError, TryAgain):
-            answers.append(read_answer(await ask(address, "PROBE", {}, PROBE_SECONDS_MAX, auth)))
+            reply = await ask(address, "PROBE", structs.asdict(probe), PROBE_SECONDS_MAX, auth)
+            answers.append(read_answer(reply))
     return answers

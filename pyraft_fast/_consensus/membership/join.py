@@ -52,9 +52,14 @@ WHYS_MAX: Final = 3  # connection errors shown in one log line
 
 
 class Probe(Struct, frozen=True):
-    """The arguments of a probe. `loader` is the caller's address, if it has a backup to load."""
+    """The arguments of a probe. `loader` is the caller's address, if it has a backup to load.
+
+    A caller that is a cluster of one gives its `addr` and `cluster`; see `other_clusters`.
+    """
 
     loader: Name = ""
+    addr: Name = ""
+    cluster: Unsigned = 0
 
 
 class ProbeReply(Struct, frozen=True):

@@ -74,12 +74,12 @@ def flags_of(args: argparse.Namespace, number: int) -> list[str]:
     flags = {"--group": str(number), "-i": args.nid, "-a": shifted(args.addr, step)}
     if args.bind:  # a file's default for it does not apply once -a is given
         flags["--bind"] = args.bind
+    if members:
+        listed = (f"{nid}/{shifted(at, step)}".removeprefix("/") for nid, at in members)
+        flags["-e"] = ",".join(listed)
     if number:
         flags["--dir"] = folder_of(args.folder, number)
         flags["--group-seeds"] = ",".join([args.addr, *(address for _, address in members)])
-        if members:
-            listed = (f"{nid}/{shifted(at, step)}".removeprefix("/") for nid, at in members)
-            flags["-e"] = ",".join(listed)
         if args.tls_port:
             flags["--tls-port"] = str(args.tls_port + step)
         if args.http:
