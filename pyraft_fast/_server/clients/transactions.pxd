@@ -52,3 +52,4 @@ cdef class Transaction(Origin):
     cpdef encode(self, value)
     cpdef proceed(self)
     cdef _reply(self)
+    cdef bint _must_be_one_command(self) except -1

@@ -8,7 +8,7 @@ A short transaction of data commands is pipelined like a single command. Any oth
 client's earlier commands, and holds back the later ones until it is answered.
 
 As in Redis, a failing command undoes none of the others. After WATCH, the whole transaction becomes
-one conditional command in the log (see `watches`).
+one conditional command in the log (see `watches`). So does one with more commands than a batch has.
 """
 
 from __future__ import annotations
@@ -23,9 +23,11 @@ from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.databases import database_at, inside
 from pyraft_fast._commands.words import arity_error, subcommand_error
 from pyraft_fast._limits import (
+    BATCH_COMMANDS_MAX,
     COMMAND_BYTES_MAX,
+    MIB,
     REPLY_BYTES_MAX,
-    TRANSACTION_COMMANDS_MAX,
+    TRANSACTION_MEMORY_BYTES_MAX,
     TRANSACTION_STEPS_MAX,
 )
 from pyraft_fast._native._resp import encode_into
@@ -123,13 +125,14 @@ class Transaction(Origin):
         for word in words:
             size += len(word)
         self._text_bytes += size
-        if len(self.commands) >= TRANSACTION_COMMANDS_MAX or self._text_bytes > COMMAND_BYTES_MAX:
+        nbytes = self.nbytes + size + _word_bytes * (len(words) + 2)  # the list and the pair too
+        if self._text_bytes > COMMAND_BYTES_MAX or nbytes > TRANSACTION_MEMORY_BYTES_MAX:
             raise CommandError(
-                f"a transaction has at most {TRANSACTION_COMMANDS_MAX:,} commands and "
-                f"{COMMAND_BYTES_MAX:,} bytes"
+                f"a transaction has at most {COMMAND_BYTES_MAX:,} bytes, and takes at most "
+                f"{TRANSACTION_MEMORY_BYTES_MAX // MIB} MiB of memory; split it into several"
             )
         self.commands.append((row, words))
-        self.nbytes += size + _word_bytes * (len(words) + 2)  # the list and the pair count, too
+        self.nbytes = nbytes
         self.has_writes = self.has_writes or row.write
         if spec.price is not None:
             self._priced += 1
@@ -179,9 +182,7 @@ class Transaction(Origin):
         for row, sent in self.commands:
             (row.stats if row.unwrap is None else row.stats_for(sent)).calls += 1
             writes = writes or row.write
-        # If the slot moves before the batch is applied, each command with a key refuses to run.
-        # A PUBLISH among them would run anyway, so then the transaction needs a check of its own.
-        if watched is not None or (writes and self.slot is not None and not self._all_have_keys):
+        if watched is not None or (writes and self._must_be_one_command()):
             self._watch = front.watching.propose(self, watched)
             connection.expect(1)
         elif writes:
@@ -198,6 +199,13 @@ class Transaction(Origin):
         if not self._is_pipelined:
             self._is_awaited = connection.blocked = True
         return True
+
+    def _must_be_one_command(self) -> bool:
+        if len(self.commands) >= BATCH_COMMANDS_MAX:
+            return True
+        # If the slot moves before the batch is applied, each command with a key refuses to run.
+        # A PUBLISH among them would run anyway, so then the transaction needs a check of its own.
+        return self.slot is not None and not self._all_have_keys
 
     def _may_pipeline(self) -> bool:
         """Whether it can be in flight together with other commands of its client.

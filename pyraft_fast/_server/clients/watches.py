@@ -82,7 +82,9 @@ class ClientWatches:
 
         Returns the name of the entry, which is that of the watch. Raises CommandError.
         """
-        condition = [] if transaction.slot is None else [transaction.slot, watched is not None]
+        condition = [transaction.slot, watched is not None]
+        if condition == [None, True]:  # the default
+            condition = []
         watched = watched or self._new()
         writes = [
             [row.offset, *words] if row.offset else words

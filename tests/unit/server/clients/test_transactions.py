@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._limits import TRANSACTION_COMMANDS_MAX
+from pyraft_fast._limits import BATCH_COMMANDS_MAX
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import transactions
 from pyraft_fast._server.writes import propose
@@ -188,20 +188,27 @@ def test_a_transaction_with_an_unknown_outcome_is_uncertain(tmp_path: Path) -> N
         assert client.reply().startswith("-UNCERTAIN ")
 
 
-def test_a_transaction_may_be_as_long_as_one_entry(tmp_path: Path) -> None:
+@pytest.mark.parametrize("count", [BATCH_COMMANDS_MAX - 2, BATCH_COMMANDS_MAX + 1])
+def test_a_long_transaction_is_one_entry(tmp_path: Path, count: int) -> None:
     log = FakeLog()
-    count = TRANSACTION_COMMANDS_MAX
     with running(tmp_path, log) as node, node.client() as client:
-        client.ask("SET k 0")
+        client.ask("SELECT 1", "SET k 0")
         entries = len(log.records)
-        client.send("MULTI", *["INCR k"] * count, "EXEC", "GET k")
-        told = [client.reply() for _ in range(count + 3)]
-        assert told[-2:] == [list(range(1, count + 1)), str(count)]
-        assert len(log.records) == entries + 1
-        client.send("MULTI", *["INCR k"] * (count + 1), "EXEC", "GET k")
+        client.send("MULTI", "GET k", *["INCR k"] * count, "EXEC", "GET k")
         told = [client.reply() for _ in range(count + 4)]
-        assert told[-3].startswith("-ERR a transaction has at most 10,000 commands")
-        assert told[-2:] == [ABORTED, str(count)]
+        assert told[-2:] == [["0", *range(1, count + 1)], str(count)]
+        assert len(log.records) == entries + 1
+
+
+def test_a_transaction_that_takes_too_much_memory_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transactions, "TRANSACTION_MEMORY_BYTES_MAX", 2000)
+    with running(tmp_path) as node, node.client() as client:
+        client.send("MULTI", *["INCR k"] * 20, "EXEC", "GET k")
+        told = [client.reply() for _ in range(23)]
+        assert told[-3].endswith("split it into several")
+        assert told[-2:] == [ABORTED, None]
 
 
 def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
@@ -227,8 +234,6 @@ def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
 def test_a_large_transaction_gets_an_entry_of_its_own(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A transaction that fits in no batch is refused as a whole."""
-    monkeypatch.setattr(transactions, "TRANSACTION_COMMANDS_MAX", 1 << 20)
     monkeypatch.setattr(bounds, "batch_commands_max", 1 << 20)
     monkeypatch.setattr(bounds, "pipeline_commands_max", 1 << 20)
     log = FakeLog()
@@ -246,10 +251,6 @@ def test_a_large_transaction_gets_an_entry_of_its_own(
         node.in_loop(node.consensus().pump)
         told = [client.reply() for client in (one, two)]
         assert sorted(answers[-1] for answers in told) == [many, 2 * many], told
-        one.send("MULTI", *["INCR k"] * 17_000, "EXEC", "GET k")
-        told = [one.reply() for _ in range(17_003)]
-        assert told[-2].startswith("-ERR a batch has at most")
-        assert told[-1] == str(2 * many)
 
 
 def test_a_client_that_leaves_behind_its_exec_disturbs_nobody(tmp_path: Path) -> None:
