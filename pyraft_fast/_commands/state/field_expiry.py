@@ -47,7 +47,7 @@ class FieldExpiry:
                 for gone in [
                     key for key in index if self._store.data.kind(key) is not ExpiringHash
                 ]:
-                    del index[gone]
+                    index.remove(gone)
             self._swept = sum(map(len, self._timetables))
 
     def _hash_at(self, key: Hashable) -> ExpiringHash | None:
@@ -61,7 +61,7 @@ class FieldExpiry:
             value = self._hash_at(listed[1])
             actual = None if value is None else value.timetables[clock].first()
             if actual is None:
-                del index[listed[1]]
+                index.remove(listed[1])
             elif actual[0] == listed[0]:
                 return listed
             else:

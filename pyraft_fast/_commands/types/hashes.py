@@ -6,13 +6,13 @@ Deadlines are as for keys: positive on the log's clock, negative on the wall clo
 from __future__ import annotations
 
 import heapq
+from bisect import bisect_right, insort
+from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, Final
 
-from pyraft_fast._native._elements import count_between
-
 _HEAP_SPARE: Final = 64
-_HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
+_HEAP_WALK_COST: Final = 16  # deadlines that a `DueCount` takes in the time of one heap item
 
 
 def _item(time_ms: int, name: Hashable) -> tuple[int, bool, str, Hashable]:
@@ -20,23 +20,52 @@ def _item(time_ms: int, name: Hashable) -> tuple[int, bool, str, Hashable]:
     return time_ms, type(name) is str, name if type(name) is str else repr(name), name
 
 
+class DueCount:
+    """Counts the times that have come. A query costs only the distinct times since the last one."""
+
+    def __init__(self, times: Iterable[int]) -> None:
+        self._counts = Counter(times)
+        self._times = sorted(self._counts)
+        self._now_ms = -1
+        self.due = 0  # at `_now_ms`
+
+    def add(self, time_ms: int, count: int) -> None:
+        if time_ms not in self._counts:
+            insort(self._times, time_ms)
+        self._counts[time_ms] += count
+        if time_ms <= self._now_ms:
+            self.due += count
+
+    def move_to(self, now_ms: int) -> None:
+        """Time can also go back: a write runs at the time of its entry, and a read later."""
+        old, new = bisect_right(self._times, self._now_ms), bisect_right(self._times, now_ms)
+        self.due += sum(map(self._counts.__getitem__, self._times[old:new]))
+        self.due -= sum(map(self._counts.__getitem__, self._times[new:old]))
+        self._now_ms = now_ms
+
+
 class Timetable(dict[Any, int]):
-    """Maps names to times on one clock, and finds the earliest. Set times only with `put`.
+    """Maps names to times on one clock, and finds the earliest. Change it with `put` or `remove`.
 
     Each name has an item in the heap at its time or earlier, so postponing it costs nothing.
     """
 
-    __slots__ = ("_heap", "_latest_ms", "_survivor")
+    __slots__ = ("_count", "_heap", "_latest_ms", "_survivor", "_visits")
 
     def __init__(self) -> None:
         self._heap: list[tuple[int, bool, str, Any]] = []
         self._latest_ms = 0  # no time is later
         self._survivor: Any = None  # the name that was last seen to have that time
+        self._count: DueCount | None = None  # only while many names are due
+        self._visits = 0  # to the heap, by counts without it
 
     def put(self, name: Hashable, time_ms: int) -> None:
         if time_ms >= self._latest_ms:
             self._latest_ms, self._survivor = time_ms, name
         old, self[name] = self.get(name), time_ms
+        if self._count is not None:
+            self._count.add(time_ms, 1)
+            self._uncount(self._count, old)
         if old is not None and old <= time_ms:
             return
         if len(self._heap) < 2 * len(self) + _HEAP_SPARE:
@@ -44,6 +73,18 @@ class Timetable(dict[Any, int]):
         else:
             self._heap = [_item(at, field) for field, at in self.items()]
             heapq.heapify(self._heap)
+
+    def remove(self, name: Hashable) -> None:
+        """Remove a name, if it is there."""
+        old = self.pop(name, None)
+        if self._count is not None:
+            self._uncount(self._count, old)
+
+    def _uncount(self, count: DueCount, time_ms: int | None) -> None:
+        if time_ms is not None:
+            count.add(time_ms, -1)
+        if not count.due:
+            self._count = None
 
     def first(self) -> tuple[int, Hashable] | None:
         """The earliest time and its name."""
@@ -74,8 +115,15 @@ class Timetable(dict[Any, int]):
         return self._latest_ms <= now_ms
 
     def count_due(self, now_ms: int) -> int:
-        few = self.due(now_ms, len(self) // _HEAP_WALK_COST)
-        return count_between(self, self, 0, now_ms) if few is None else len(few)
+        if self._count is None:
+            # Walk the heap until that has cost as much as counting all times once.
+            few = self.due(now_ms, len(self) // _HEAP_WALK_COST - self._visits)
+            if few is not None:
+                self._visits += len(few)
+                return len(few)
+            self._count, self._visits = DueCount(self.values()), 0
+        self._count.move_to(now_ms)
+        return self._count.due
 
     def due(self, now_ms: int, visits_max: int) -> set[Hashable] | None:
         """The names whose time has come, or None if more items of the heap than that are due."""
@@ -127,14 +175,14 @@ class ExpiringHash(dict[Any, Any]):
         return -dates[field] if field in dates else times.get(field)
 
     def set_deadline(self, field: Hashable, deadline: int) -> None:
-        self.timetables[deadline >= 0].pop(field, None)
+        self.timetables[deadline >= 0].remove(field)
         self.timetables[deadline < 0].put(field, abs(deadline))
 
     def persist(self, fields: Iterable[Hashable]) -> None:
         """Remove the deadlines of these fields."""
         for field in fields:
             for timetable in self.timetables:
-                timetable.pop(field, None)
+                timetable.remove(field)
 
     def __delitem__(self, field: Hashable) -> None:
         super().__delitem__(field)

@@ -13,6 +13,7 @@ from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.value_check import writing
+from pyraft_fast._commands.types.hashes import Timetable
 from pyraft_fast._commands.words import text
 from pyraft_fast._native._entry import Packed, packb, unpackb
 from pyraft_fast._native._keyspace import digest
@@ -312,3 +313,34 @@ def test_many_due_fields_cost_the_interpreter_nothing(line: str) -> None:
     finally:
         sys.settrace(before)
     assert len(steps) < 1500
+
+
+def test_due_fields_are_counted_right_through_changes_and_as_time_goes_back() -> None:
+    rng, timetable = random.Random(1), Timetable()
+    for _ in range(3000):
+        timetable.put(rng.randrange(200), rng.randrange(100))
+        timetable.remove(rng.randrange(400))
+        now_ms = rng.choice([0, rng.randrange(100)])
+        assert timetable.count_due(now_ms) == sum(at <= now_ms for at in timetable.values())
+
+
+def test_counting_due_fields_again_does_not_look_at_them() -> None:
+    looks = []
+
+    class Watched(Timetable):
+        def get(self, *arguments):
+            looks.append(1)
+            return super().get(*arguments)
+
+        def values(self):
+            looks.append(len(self))
+            return super().values()
+
+    timetable = Watched()
+    for field in range(5000):
+        timetable.put(field, field // 10)
+    looks.clear()
+    for now_ms in range(500):
+        timetable.remove(now_ms)
+        assert timetable.count_due(now_ms) == 9 * (now_ms + 1)
+    assert sum(looks) < 2 * 5000
