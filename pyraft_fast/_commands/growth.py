@@ -3,9 +3,9 @@
 A command's spec states this in `grows`: True, False, or a function of the node and the command
 that changes nothing. A program's own commands count as growing unless they are marked `no_growth`.
 
-A script must do the same on every node, so one full node cannot stop it halfway. We therefore
-decide before it enters the log. It may run if its text names every command it calls and none of
-them grows. A script that releases a lock, for example, still runs on a full node.
+As in Redis, a script runs on a full node, and is refused when its first write is one that grows. It
+must do the same on every node, so a full node begins its batches with the command `MEMORY_IS_FULL`.
+Older levels lack that. There a script may run only if its text shows that nothing in it grows.
 """
 
 from __future__ import annotations
@@ -14,10 +14,12 @@ import re
 from typing import Final, TypeVar
 
 from pyraft_fast._commands.spec import SPECS, WRITE, CommandSpec, mark
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Handler, Words, option
 
 HandlerT = TypeVar("HandlerT", bound=Handler)
+MEMORY_IS_FULL: Final = "memory is full"
 _CALL: Final = re.compile(r"\bp?call\b")
 _NAMED: Final = re.compile(r"\bredis\.p?call\s*\(\s*(['\"])([\w.]+)\1")
 _FREE: Final = frozenset({"allow-oom", "no-writes"})  # flags of scripts and functions
@@ -37,6 +39,11 @@ def may_grow(spec: CommandSpec, context: object, words: Words) -> bool:
     """Whether a write may take more memory."""
     grows = spec.grows
     return grows if isinstance(grows, bool) else bool(grows(context, words))
+
+
+def do_memory_is_full(context: Context, words: Words) -> None:
+    """Apply `MEMORY_IS_FULL`, which holds for the rest of its log entry."""
+    context.store.scripts.full_index = context.store.version
 
 
 def of_verbs(*verbs: str) -> Handler:
@@ -72,18 +79,22 @@ def of_text(script: str) -> bool:
 
 def of_script(context: Context, words: Words) -> bool:
     """For EVAL."""
+    if context.store.level >= rules.SCRIPTS_WHEN_FULL:
+        return False
     return of_text(str(words[1]))
 
 
 def of_loaded(context: Context, words: Words) -> bool:
     """For EVALSHA. An unknown script does not run, so it cannot grow."""
+    if context.store.level >= rules.SCRIPTS_WHEN_FULL:
+        return False
     return of_text(context.store.scripts.get(str(words[1]).lower(), ""))
 
 
 def of_function(context: Context, words: Words) -> bool:
     """For FCALL. Every call in the function's library counts."""
     found = context.store.libraries.find(str(words[1]))
-    if found is None:
+    if found is None or context.store.level >= rules.SCRIPTS_WHEN_FULL:
         return False
     library, function = found
     return _FREE.isdisjoint(function.flags) and of_text(library.code)

@@ -90,10 +90,11 @@ def _run(
     words: Words,
     may_write: bool,
     user: User | None = None,
+    allows_oom: bool = False,
 ) -> Any:
     """Run a function, or list all if it is empty. Line 1 is blanked to keep line numbers."""
     sha, text = "library:" + sha_of(code), code[code.index("\n") :]
-    return run(context, sha, text, count, words, may_write, user, function)
+    return run(context, sha, text, count, words, may_write, user, function, allows_oom)
 
 
 def _functions_of(context: Context, code: str) -> tuple[Function, ...]:
@@ -237,7 +238,8 @@ def _call(context: Context, words: Words, user: User | None, only_reads: bool) -
     may_write = "no-writes" not in function.flags
     if only_reads and may_write:
         raise CommandError("Can not execute a script with write flag using *_ro command.")
-    return _run(context, library.code, function.name, count, words, may_write, user)
+    allows_oom = "allow-oom" in function.flags
+    return _run(context, library.code, function.name, count, words, may_write, user, allows_oom)
 
 
 @COMMANDS.write(

@@ -12,7 +12,8 @@ from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data import pubsub
 from pyraft_fast._commands.data.data_commands import MODULES
-from pyraft_fast._commands.gate import signature_of
+from pyraft_fast._commands.gate import out_of_memory, signature_of
+from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.lua.caller import READER, UNKNOWN, WRITER, ScriptCaller
 from pyraft_fast._commands.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
 from pyraft_fast._commands.lua.engine import ReplyJournal
@@ -41,6 +42,7 @@ class ScriptRun(ReplyJournal):
         self._store = context.store
         self._may_write = may_write
         self.is_logged = may_write  # its outcome is compared, and it can be suspended
+        self.is_out_of_memory = False  # its node is full, and it has not written yet
         self._user = user  # None if unrestricted
         self._gate: Any = context.command_gate
         self._caller: Any = WRITER if may_write else READER
@@ -65,7 +67,15 @@ class ScriptRun(ReplyJournal):
         self._check_permission(row, words)
         if self._may_write:
             self._check_repeatable(row, words)
+        if self.is_out_of_memory and row.signature.write:
+            self._check_memory(row, words)
         return row
+
+    def _check_memory(self, row: ScriptRow, words: list[str]) -> None:
+        if may_grow(row.spec, self._context, words):
+            raise out_of_memory()
+        if row.spec.group != "pubsub":
+            self.is_out_of_memory = False  # a later refusal would leave its work half done
 
     def _check_permission(self, row: ScriptRow, words: list[str]) -> None:
         verdict = self._gate.admit(self._caller, row.signature, words)

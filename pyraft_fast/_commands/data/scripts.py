@@ -10,11 +10,13 @@ from __future__ import annotations
 import functools
 import hashlib
 import re
+from collections.abc import Collection
 from typing import Final
 
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.data.script_run import ScriptRun
+from pyraft_fast._commands.gate import out_of_memory
 from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.store import Context
@@ -29,7 +31,14 @@ from pyraft_fast._commands.words import (
 )
 from pyraft_fast._legacy.commands.scripts import OLD_ENGINES, OldRun
 from pyraft_fast._limits import SCRIPTS_BYTES_MAX
-from pyraft_fast.errors import CommandError, NoScript, NotBusy, RaftException
+from pyraft_fast.errors import (
+    CommandError,
+    NoScript,
+    NotBusy,
+    OutOfMemory,
+    RaftException,
+    ReplyError,
+)
 from pyraft_fast.protocol.replies import Status
 
 COMMANDS: Final = Commands("scripting")
@@ -67,11 +76,11 @@ def _engine(context: Context) -> LuaEngine:
     return OLD_ENGINES.get(context.store.level, ENGINE)
 
 
-def _read_shebang(script: str) -> tuple[str, bool]:
-    """Strip a `#!lua` line. Return the rest, and whether the script may write."""
+def _read_shebang(script: str) -> tuple[str, Collection[str]]:
+    """Strip a `#!lua` line. Return the rest, and the line's flags."""
     found = SHEBANG.match(script) if script.startswith("#!") else None
     if found is None:
-        return script, True
+        return script, ()
     engine, options = found.groups()
     if engine != "lua":
         raise CommandError(f"Unexpected engine in script shebang: #!{engine}")
@@ -83,15 +92,16 @@ def _read_shebang(script: str) -> tuple[str, bool]:
         flags.update(filter(None, value.split(",")))
     for flag in sorted(flags - FLAGS):
         raise CommandError(f"Unexpected flag in script shebang: {flag}")
-    return script[found.end() :], "no-writes" not in flags
+    return script[found.end() :], flags
 
 
 def _run(
     context: Context, sha: str, script: str, words: Words, user: User | None, may_write: bool
 ) -> object:
     count = integer(words[2])
-    text, is_free = _read_shebang(script)
-    return run(context, sha, text, count, words, may_write and is_free, user)
+    text, flags = _read_shebang(script)
+    may_write = may_write and "no-writes" not in flags
+    return run(context, sha, text, count, words, may_write, user, None, "allow-oom" in flags)
 
 
 def run(
@@ -103,6 +113,7 @@ def run(
     may_write: bool,
     user: User | None,
     function: str | None = None,
+    allows_oom: bool = False,
 ) -> object:
     """Run a script or library function. `count` is the command's number of keys.
 
@@ -127,8 +138,13 @@ def run(
         if refusal := context.store.databases.repairs.refusal(subject):
             raise refusal
         context.store.outcome.subject = subject
+    caller.is_out_of_memory = scripts.full_index == index and not allows_oom
     try:
         reply = engine.run(sha, text, keys, arguments, caller, function)
+    except ReplyError as error:
+        if caller.is_out_of_memory and error.code == OutOfMemory.code:
+            raise out_of_memory() from None  # the class that Python callers catch
+        raise
     finally:
         caller.end()
         if is_logged and caller.is_runaway:

@@ -39,3 +39,4 @@ STATED_EXPIRY: Final = 7  # in a write that a handler calls, longer text loses i
 EXACT_QUERIES: Final = 7  # in a write that a handler calls, indexes refuse misleading queries
 REVISED_READY_WRITES: Final = 7  # ready-made machines store windows, delays, retries and owners
 DEFAULTS_FOR_READS: Final = 7  # a read has a factory's default stored, whatever the factory's code
+SCRIPTS_WHEN_FULL: Final = 7  # a full node's scripts run, until their first write needs memory

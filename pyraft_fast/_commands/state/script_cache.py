@@ -11,6 +11,7 @@ class ScriptCache(OrderedDict[str, str]):
     def __init__(self) -> None:
         super().__init__()
         self.chars = 0
+        self.full_index = -1  # the last log entry that came from a full node; see `growth`
         # The log entry in which a script last ran out of steps, and all scripts that did so there.
         self._runaway_index = -1
         self._runaways: set[str] = set()
@@ -28,6 +29,7 @@ class ScriptCache(OrderedDict[str, str]):
         """Drop all scripts."""
         super().clear()
         self.chars = 0
+        self.full_index = -1
         self._runaways.clear()
 
     def record_runaway(self, name: str, index: int) -> None:

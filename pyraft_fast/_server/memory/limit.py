@@ -13,6 +13,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.data.eviction import Policy
 from pyraft_fast._commands.notifications.changes import TICKS_PER_SECOND
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.footprint import Footprint
 from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._ipc.system import System
@@ -22,6 +23,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._server.writes.propose import Proposer
 
 POLL_SECONDS: Final = 0.1
 POLL_SECONDS_NEAR: Final = 0.01  # when close to the limit
@@ -50,10 +52,11 @@ class Memory:
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, evictor: Evictor,
-        versions: Versions, system: System, owner: MemoryOwner,
+        versions: Versions, system: System, owner: MemoryOwner, proposer: Proposer,
     ) -> None:  # fmt: skip
         self._system, self._owner = system, owner
         self._host = host
+        self._proposer = proposer
         self._loop = loop
         self._settings = settings
         self._evictor = evictor
@@ -136,7 +139,9 @@ class Memory:
             self._owner.full_changed()
         others = {} if self._leads else self._versions.peers.fills()
         leader, _ = others.get(self._leader, (MemoryStatus(), 0.0))
-        self._host.command_gate.is_full = is_full or leader.is_full
+        gate, level = self._host.command_gate, self._host.store.level
+        gate.is_full = is_full or leader.is_full
+        self._proposer.is_out_of_memory = gate.is_full and level >= rules.SCRIPTS_WHEN_FULL
         if is_full:
             self._warn(share)
 

@@ -111,7 +111,7 @@ class Shard:
         stopwatch, holder = self.rows.stopwatch, self.guard.holder
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
-        self.memory = Memory(host, loop, settings, evictor, versions, system, owner)
+        self.memory = Memory(host, loop, settings, evictor, versions, system, owner, self.proposer)
         self.applier = Applier(
             host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
             self.guard.track, versions.foreign, lambda: versions.has_others, system,

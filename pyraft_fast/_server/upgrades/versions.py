@@ -28,6 +28,7 @@ from pyraft_fast._commands.admin.machine_state import summaries
 from pyraft_fast._commands.admin.shared_settings import SHARE, do_share
 from pyraft_fast._commands.data.once import is_programs
 from pyraft_fast._commands.data.watch_entries import do_exec, do_unwatch, do_watch
+from pyraft_fast._commands.growth import MEMORY_IS_FULL, do_memory_is_full
 from pyraft_fast._commands.spec import CONNECTION, SPECS, Source, level_of, mark
 from pyraft_fast._commands.state.agreement import (
     AGREE,
@@ -600,6 +601,7 @@ SYSTEM: Final[dict[str, Function]] = {
     REPAIR: do_repair,
     PART: do_part,
     EXTEND: do_extend,
+    MEMORY_IS_FULL: do_memory_is_full,
     WATCH: do_watch,
     UNWATCH: do_unwatch,
     EXEC: do_exec,

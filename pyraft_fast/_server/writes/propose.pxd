@@ -26,6 +26,8 @@ cdef class Proposer:
     cdef public bint serving
     cdef public object why_held
     cdef public bint full
+    cdef public bint is_out_of_memory
+    cdef long long _marked_serial
     cdef public OpenBatch open
     cdef public long long serial
     cdef public Queue _unsent, _sent
@@ -98,3 +100,4 @@ cdef class Proposer:
     cpdef bint is_stuck(self) except -1
     @cython.locals(seconds=double, quickest=double)
     cdef _end_timing(self)
+    cdef OpenBatch _open_for_writes(self)

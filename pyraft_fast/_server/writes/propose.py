@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Final
 
+from pyraft_fast._commands.growth import MEMORY_IS_FULL
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import (
@@ -85,6 +86,8 @@ class Proposer:
         self.serving = False  # whether a leader is known, so that sending makes sense
         self.why_held: Callable[[], str] = str  # if it is not for lack of a leader
         self.full = False  # back-pressure: connections must not add writes
+        self.is_out_of_memory = False  # each batch then says so; see `growth`
+        self._marked_serial = -1  # of the last batch that does
         self.open = OpenBatch(0.0)
         self.serial = 0  # of the open batch
         self._spare: OpenBatch | None = None  # one that was sent, and keeps its buffer
@@ -128,13 +131,22 @@ class Proposer:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
         if origin.noop_writes:
             self.propose_queued(origin)
-        batch = self.open
+        batch = self._open_for_writes()
         self._grown_to(batch, add_command(batch.commands, words, offset))
         self._enter(origin, batch, 1)
         batch.ops.append(origin)
         if self._codes:
             self._note_calls(batch, offset, words)
         self._close_full(batch)
+
+    def _open_for_writes(self) -> OpenBatch:
+        batch = self.open
+        if self.is_out_of_memory and self._marked_serial != self.serial:
+            self._marked_serial, nobody = self.serial, Origin()
+            self._grown_to(batch, add_command(batch.commands, [MEMORY_IS_FULL], SYSTEM_OFFSET))
+            self._enter(nobody, batch, 1)
+            batch.ops.append(nobody)
+        return batch
 
     def _grown_to(self, batch: OpenBatch, nbytes: int) -> None:
         self.added_bytes += nbytes - batch.nbytes
@@ -207,12 +219,12 @@ class Proposer:
             if row.write:
                 writes.append((row.offset, words))
         try:
-            nbytes = self.open.commands.add_all(writes)
+            nbytes = self._open_for_writes().commands.add_all(writes)
         except CommandError:
             if not self.open.ops:
                 raise
             self._close()  # they may fit into one of their own
-            nbytes = self.open.commands.add_all(writes)
+            nbytes = self._open_for_writes().commands.add_all(writes)
         batch = self.open
         self._grown_to(batch, nbytes)
         self._enter(sender, batch, 1)
