@@ -65,6 +65,7 @@ MAGIC = "pyraft-fast snapshot"
 VERSION = 1
 VERSION_AGREED = 2  # includes an agreement, which release 0.1 cannot read
 VERSION_LEVEL_6 = 3  # the same layout, but release 0.5 would misread the data
+VERSION_LEVEL_7 = 4  # likewise for release 0.6
 
 _SYNC_BYTES = 1 << 20
 
@@ -79,6 +80,7 @@ class Meta(NamedTuple):
     digests     the divergence guard's running sums; empty in older files or without the guard
     agreement   the meaning of later commands, as encoded by serving; b"" for the initial one
     is_level_6  the data follow the rules of level 6 or higher
+    is_level_7  likewise
     """
 
     cluster: int
@@ -91,6 +93,7 @@ class Meta(NamedTuple):
     digests: tuple[int, ...] = ()
     agreement: bytes = b""
     is_level_6: bool = False
+    is_level_7: bool = False
 
 
 @runtime_checkable
@@ -206,16 +209,23 @@ def _encode_meta(meta: Meta) -> bytes:
     sessions = [
         [incarnation, start, batch] for incarnation, (start, batch) in sorted(meta.sessions.items())
     ]
-    version = VERSION_LEVEL_6 if meta.is_level_6 else VERSION_AGREED if meta.agreement else VERSION
-    values = meta._asdict() | {"magic": MAGIC, "version": version, "sessions": sessions}
-    if not meta.agreement:
-        del values["agreement"]
-    if not meta.is_level_6:
-        del values["is_level_6"]
+    values = meta._asdict() | {"magic": MAGIC, "version": _version_of(meta), "sessions": sessions}
+    for name in ("agreement", "is_level_6", "is_level_7"):  # older versions lack these
+        if not values[name]:
+            del values[name]
     try:
         return packb(values)
     except CommandError as error:
         raise SnapshotError(f"the head of the snapshot cannot be encoded: {error}") from error
+
+
+def _version_of(meta: Meta) -> int:
+    """The oldest version whose readers understand the data."""
+    if meta.is_level_7:
+        return VERSION_LEVEL_7
+    if meta.is_level_6:
+        return VERSION_LEVEL_6
+    return VERSION_AGREED if meta.agreement else VERSION
 
 
 # Reading
@@ -493,7 +503,7 @@ def _decode_meta(path: str, record: bytes) -> Meta:
         values: Any = unpackb(record[HEADER_SIZE:])
         if values["magic"] != MAGIC:
             raise StorageError("it is not a snapshot of this program")
-        if values["version"] not in (VERSION, VERSION_AGREED, VERSION_LEVEL_6):
+        if values["version"] not in (VERSION, VERSION_AGREED, VERSION_LEVEL_6, VERSION_LEVEL_7):
             raise NewerFile(f"its format {values['version']} is not known to this program")
         sessions = {incarnation: (start, batch) for incarnation, start, batch in values["sessions"]}
         values = {**Meta._field_defaults, **values, "sessions": sessions}

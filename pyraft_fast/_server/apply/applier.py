@@ -578,4 +578,5 @@ class Applier:
             digests=self._track.saved(),
             agreement=store.agreement.encode() if store.agreement != Agreement() else b"",
             is_level_6=store.level >= 6,
+            is_level_7=store.level >= 7,
         )
