@@ -15,7 +15,7 @@ PACKAGES = _commands _commands/* _consensus _consensus/* _ipc _native _raft _rdb
 COMPILED = pyraft_fast/_limits.py $(wildcard $(PACKAGES:%=pyraft_fast/%/*.py) $(PACKAGES:%=pyraft_fast/%/*.pxd))
 SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*) $(COMPILED)
 
-.PHONY: run wheel wheels release test test-long test-lowest test-posix sanitize coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels release test test-long test-libraries test-lowest test-posix sanitize coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -99,6 +99,15 @@ test-lowest:
 	@$(MAKE) --no-print-directory $(LOWEST)/.ready-test VENV=$(LOWEST) PYTHON=$(firstword $(PYTHONS))
 	$(LOWEST)/bin/python -m pip install --quiet $$($(LOWEST)/bin/python tools/lowest.py)
 	$(subst $(BIN),$(LOWEST)/bin,$(PYTEST)) $(PARALLEL) $(ARGS)
+
+## The suites of RQ and django-redis, and real Celery, RQ and BullMQ workers, on nodes and on Valkey.
+LIBRARIES = $(VENV)/libraries
+test-libraries: $(VENV)/.ready-test $(LIBRARIES)/.ready
+	PYRAFT_FAST_LIBRARIES=$(LIBRARIES) $(PYTEST) -s tests/libraries/test_*.py $(ARGS)
+
+$(LIBRARIES)/.ready: tools/libraries.sh | $(VENV)/.ready-test
+	tools/libraries.sh $(BIN)/python $(LIBRARIES)
+	@touch $@
 
 ## The manual as a site. A broken link fails the build.
 docs: $(VENV)/.ready-test

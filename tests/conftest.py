@@ -37,6 +37,7 @@ LONGEST: Final = (
     "tests/unit/testing/test_fuzzing.py",
 )
 PROCESS_TESTS: Final = f"{ROOT}/tests/e2e/"
+collect_ignore = ["libraries"]  # `make test-libraries` installs what they need, and names them
 
 # Normal runs repeat the same few examples. The long run tries more, and different ones.
 settings.register_profile(

@@ -1,0 +1,1 @@
+"""Other people's libraries on nodes and on Valkey: `make test-libraries`."""

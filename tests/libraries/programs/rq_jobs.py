@@ -1,0 +1,14 @@
+"""Without arguments, an RQ worker. With NAME COUNT, adds jobs that write NAME to `done`."""
+
+import os
+import sys
+
+from redis import Redis
+from rq import Queue, Worker
+
+queue = Queue(connection=Redis.from_url(f"redis://127.0.0.1:{os.environ['PORT']}"))
+if len(sys.argv) == 1:
+    Worker([queue], connection=queue.connection).work()
+else:
+    job = Queue.prepare_data("os.system", [f"echo {sys.argv[1]} >> done"])
+    queue.enqueue_many([job] * int(sys.argv[2]))

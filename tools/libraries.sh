@@ -1,0 +1,19 @@
+#!/bin/sh
+# Installs Valkey, and the libraries that tests/libraries runs, into FOLDER.
+# Usage: tools/libraries.sh PYTHON FOLDER
+set -eu
+
+conda=$(command -v micromamba || command -v mamba || command -v conda) && command -v npm >/dev/null || {
+    echo "the tests of libraries need npm for BullMQ, and micromamba, mamba or conda for Valkey" >&2
+    exit 1
+}
+rm -rf "$2"
+"$1" -m venv "$2/python"
+cd "$2"
+suites="rq==3.1.0 django-redis==7.0.0"
+pip="python/bin/python -m pip --quiet --disable-pip-version-check"
+$pip install $suites "celery==5.7.*" "redis==8.*" psutil pytest pytest-mock pytest-xdist
+$pip download --no-deps --no-binary rq,django-redis --dest sdists $suites
+npm install --silent --prefix . bullmq@6 ioredis@6
+"$conda" create --yes --quiet --prefix "$PWD/valkey" --override-channels --channel conda-forge \
+    valkey-server >/dev/null
