@@ -20,7 +20,7 @@ class FailoverKeeper(Keeper):
             super().read(keys, together)
             return
         *_, values = self.ask("MULTI", *(f"GET {key}" for key in keys), "EXEC")
-        if not str(values).startswith(("-CLUSTERDOWN", "-TRYAGAIN")):
+        if not str(values).startswith(("-CLUSTERDOWN", "-TRYAGAIN", "-LOADING")):
             self.kept.update(zip(keys, values, strict=True))
 
 

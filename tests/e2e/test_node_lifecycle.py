@@ -272,7 +272,7 @@ def test_killed_consensus_process_is_restarted_and_loses_no_acknowledged_write(
     assert errors, "writes were pending when the process died: somebody must have been told"
     uncertain = [error for error in errors if str(error).startswith("UNCERTAIN")]
     assert uncertain, errors
-    refused = (redis.exceptions.ClusterDownError, redis.exceptions.TryAgainError)
+    refused = (redis.exceptions.ClusterDownError, redis.exceptions.BusyLoadingError)
     assert all(isinstance(error, refused) for error in errors if error not in uncertain), errors
 
 

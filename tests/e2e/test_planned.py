@@ -21,7 +21,7 @@ from tests.e2e.cluster import WAIT_SECONDS, Cluster, Node, eventually, free_port
 from tests.support.samples import THINK_SECONDS, sample
 
 COUNTERS = 8  # clients per node, each with its own counter
-CLEAR = (redis.exceptions.TryAgainError, redis.exceptions.ClusterDownError)  # it had no effect
+CLEAR = (redis.exceptions.BusyLoadingError, redis.exceptions.ClusterDownError)  # it had no effect
 NOT_SENT = "connecting to"  # in an error: the command was never sent
 END = 200  # a client gives up after this many refusals
 

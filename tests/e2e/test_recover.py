@@ -61,9 +61,9 @@ def test_a_survivor_becomes_a_cluster_that_others_join(
     shutil.rmtree(gone.folder)
     eventually(lambda: not survivor.info()["raft_leader_id"], what=survivor.text)
     with survivor.client() as client:
-        with pytest.raises(redis.exceptions.ClusterDownError):
+        with pytest.raises(redis.exceptions.BusyLoadingError, match="no leader"):
             client.set("key", "without a majority")
-        with pytest.raises(redis.exceptions.ClusterDownError):
+        with pytest.raises(redis.exceptions.BusyLoadingError, match="no leader"):
             client.get("key")
     old_cluster = survivor.info()["raft_cluster_id"]
     refused = recover(survivor, "--yes")
@@ -110,7 +110,10 @@ def assert_old_member_is_kept_out(survivor: Node, old: Node) -> None:
     old.start()
     refusal = f"link to {survivor.nid} refused: node {survivor.nid} at {survivor.addr} "
     eventually(lambda: refusal + OTHER_CLUSTER in old.text(), what=old.text)
-    with old.client() as client, pytest.raises(redis.exceptions.ClusterDownError):
+    with (
+        old.client() as client,
+        pytest.raises(redis.exceptions.BusyLoadingError, match="no leader"),
+    ):
         client.set("key", "from the old cluster")
     with survivor.client() as client:
         assert client.set("key", "undisturbed")

@@ -206,6 +206,7 @@ class World:
         self.host.command_gate = Gate()
         gate: Any = PlayedQueue()
         gate.clock_ms, gate.behind, gate.applied = 7, [1], self.noted("applied")
+        gate.steady_ns = lambda: int(self.time * 1e9)
         gate.default, gate.strict, gate.linearizable = self.levels[0], self.levels[0], self.rounds
         loop: Any = SimpleNamespace(
             time=lambda: self.time,

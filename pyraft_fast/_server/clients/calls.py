@@ -234,7 +234,7 @@ class CallQueue:
             call.finish(None)
         elif not (row.write or row.read):
             call.finish(handed_out(self.reader.run_alone(call, row, words)))
-        elif self.count >= CALLS_MAX:
+        elif self.count >= CALLS_MAX or (row.write and self.reader.proposer.full):
             call.finish(too_many_calls())
         else:
             added_bytes = self.reader.proposer.added_bytes
@@ -255,9 +255,6 @@ class CallQueue:
 
     def _queue(self, call: Call, row: BoundCommand) -> None:
         reader = self.reader
-        if row.write and reader.proposer.full:
-            call.finish(too_many_calls())
-            return
         (row.stats if row.unwrap is None else row.stats_for(call.words)).calls += 1
         call.calls = self
         self.count += 1

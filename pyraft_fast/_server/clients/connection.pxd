@@ -48,6 +48,7 @@ cdef class Connection(Origin):
 
     @cython.locals(full=bint, want=bint)
     cdef _update_reading(self)
+    @cython.locals(is_plain=bint)
     cpdef deliver(self, value, source)
     cpdef proceed(self)
     cpdef receive(self, message)

@@ -2,6 +2,10 @@
 
 The answers are encoded into one bytearray and written once per turn. A `Dispatcher` reads the
 commands.
+
+Libraries for a single Redis server take TRYAGAIN and CLUSTERDOWN for mistakes in the command, and
+job workers exit on them. They recover from a closed connection and from LOADING. So such a client's
+blocking command ends with the first, and a node that has sent its clients away answers the second.
 """
 
 from __future__ import annotations
@@ -30,7 +34,14 @@ from pyraft_fast._server.clients.subscriptions import SubscriberMode
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
-from pyraft_fast.errors import HandlerError, RaftException
+from pyraft_fast.errors import (
+    ClusterDown,
+    HandlerError,
+    Loading,
+    RaftException,
+    TryAgain,
+    Uncertain,
+)
 from pyraft_fast.future import Future
 from pyraft_fast.protocol._failures import with_details
 from pyraft_fast.protocol.replies import NO_REPLY
@@ -146,7 +157,10 @@ class Connection(Origin):
             self.reply(value.value, row)
         else:
             self.block()
-            self.parked = value if isinstance(value, ParkedReply) else None
+            if isinstance(value, ParkedReply):
+                self.parked = value
+                if self._expects_single_server():
+                    value.outlast_outages()
             call_soon = self.front.loop.call_soon_threadsafe
             value.add_done_callback(lambda done: call_soon(self.unblock, done.value, row))
 
@@ -192,7 +206,8 @@ class Connection(Origin):
 
     def deliver(self, value: object, source: object) -> None:
         self.answered += 1
-        if type(value) is dict or self.mute or self.closing or self.wants_details:
+        is_plain = type(value) is not dict and not isinstance(value, Exception)
+        if not is_plain or self.mute or self.closing or self.wants_details:
             self.emit(value, source)
         else:
             encode_into(self.out, value, self.proto, source)
@@ -343,6 +358,8 @@ class Connection(Origin):
             return
         if self.wants_details and not self.caller.is_restricted:
             value = with_details(value)
+        elif isinstance(value, Exception) and self._is_outage(value) and self.front.is_away():
+            value = Loading(str(value))
         if type(value) is dict and len(value) == 1 and self._control(value, source):
             return
         if self.mute:
@@ -350,6 +367,15 @@ class Connection(Origin):
                 self.mute = SPEAK
             return
         encode_into(self.out, value, self.proto, source)
+
+    def _expects_single_server(self) -> bool:
+        """False for our own client and for clients of several groups, which know all our errors."""
+        return not self.wants_details and self.front.gate.router is None
+
+    def _is_outage(self, value: object) -> bool:
+        """Whether an answer says that the node cannot serve, in a way that this client misreads."""
+        is_stopping = type(value) is TryAgain and self.front.gate.closed is not None
+        return (is_stopping or type(value) is ClusterDown) and self._expects_single_server()
 
     def _control(self, value: dict[object, object], source: object) -> bool:
         """Obey a one-key control dict of a handler; False when it is an ordinary map."""
@@ -406,6 +432,10 @@ class Connection(Origin):
 
     def unblock(self, value: object, source: object) -> None:
         """Answer the blocking command and resume."""
+        is_lost = isinstance(value, Uncertain) and self._expects_single_server()
+        if self.parked is not None and (is_lost or self._is_outage(value)):
+            self.mute = MUTE
+            self.close()
         self.blocked = False
         self.parked = None
         self.take(value, source)

@@ -40,6 +40,6 @@ cdef class Front:
     cdef public object watching
     cdef public Stats stats
     cdef public object slow_log
-    cdef public bint is_parting
+    cdef public bint is_parting, is_cut_off
     cdef public object clock
     cdef public object _ids

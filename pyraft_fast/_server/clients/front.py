@@ -19,7 +19,7 @@ from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast.errors import CommandError, RaftException, Uncertain
+from pyraft_fast.errors import CommandError, RaftException, TryAgain, Uncertain
 
 if TYPE_CHECKING:
     from pyraft_fast._server.clients.connection import Connection
@@ -74,6 +74,7 @@ class Front:
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch)
         self.is_parting = False  # the node stops: a refusal also ends its connection
+        self.is_cut_off = False  # for so long that waiting clients were disconnected
         self.clock = loop.time()  # advances once a second
         self._ids = 0
         self.last_heard = 0  # the id of the client whose input came last
@@ -161,6 +162,12 @@ class Front:
         error = Uncertain(f"{reason}; the command may have been executed")
         for origin in [*self.proposer.dirty, *self.clients.values()]:
             origin.lapse(error)
+
+    def is_away(self) -> bool:
+        """Whether the node is starting, stopping or cut off, so that clients have to reconnect."""
+        if self.gate.closed is not None:
+            return isinstance(self.gate.closed, TryAgain)  # a removed node will not be back
+        return self.is_cut_off or self.gate.startup is not None
 
     def is_answered(self) -> bool:
         """Whether every command that has arrived has its answer."""

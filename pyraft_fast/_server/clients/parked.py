@@ -21,3 +21,6 @@ class ParkedReply(Future):
     def dismiss(self, answer: object) -> None:
         """Like `leave`, for a caller that stays. It still gets the result of a write under way."""
         self.leave(answer)
+
+    def outlast_outages(self) -> None:
+        """Begin to wait even if the node has no majority now."""

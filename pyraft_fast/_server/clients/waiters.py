@@ -27,7 +27,7 @@ from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN
-from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, TryAgain, WrongType
+from pyraft_fast.errors import SURELY_NOT, ClusterDown, Moved, RaftException, TryAgain, WrongType
 from pyraft_fast.future import Future
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class Waiter(ParkedReply):
 
     __slots__ = (
         "__weakref__", "born", "database", "has_missed", "has_resumed", "is_trying", "keys",
-        "last_answer", "row", "timer", "wait", "waits",
+        "last_answer", "outlasts_outages", "row", "timer", "wait", "waits",
     )  # fmt: skip
 
     def __init__(
@@ -66,6 +66,7 @@ class Waiter(ParkedReply):
         self.last_answer: object = NOT_DISMISSED  # if its attempt finds nothing
         self.has_missed = False  # a key was touched during the attempt
         self.has_resumed = False  # its caller polls, and so will come for the answer
+        self.outlasts_outages = False
         self.timer: asyncio.TimerHandle | None = None
 
     def leave(self, answer: object) -> None:
@@ -73,6 +74,9 @@ class Waiter(ParkedReply):
 
     def dismiss(self, answer: object) -> None:
         self.waits.dismiss(self, answer)
+
+    def outlast_outages(self) -> None:
+        self.outlasts_outages = True
 
     def abandon(self) -> None:
         """Cancel the wait. Safe to call from any thread."""
@@ -225,6 +229,8 @@ class Waits:
                 del promised[key]
         if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
             value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
+        if isinstance(value, ClusterDown) and waiter.outlasts_outages and not waiter.keys:
+            self._park_unconfirmed(waiter)
         if isinstance(value, SURELY_NOT) and waiter.keys:  # it may leave before it tries again
             self.loop.call_later(AGAIN_SECONDS, self.touched, {waiter.database: waiter.keys})
         if isinstance(value, (Wait, *SURELY_NOT)) and waiter.last_answer is not NOT_DISMISSED:
@@ -249,6 +255,13 @@ class Waits:
         if is_gone and not isinstance(value, BaseException):
             self.give_back(waiter, value)
         self.touched({waiter.database: keys})  # there may be more for the next one
+
+    def _park_unconfirmed(self, waiter: Waiter) -> None:
+        """Let a caller wait if this node's data have nothing for it, like earlier callers."""
+        if self._front.gate.unavailable() is None:
+            answer = self._front.reader.sample_noop(waiter.row, list(waiter.cmd))
+            if isinstance(answer, Wait):
+                self.park(waiter, answer)
 
     def pause(self, waiter: Waiter) -> None:
         """Set a waiter aside if its caller has stopped waiting. An attempt finishes first."""

@@ -169,12 +169,15 @@ class NodeService:
         self._check_outage()
 
     def _check_outage(self) -> None:
+        if self.shard.role.serving:
+            self.front.is_cut_off = False
         if not (self._is_removed or self.state.is_stopping):
             peers = self.status.get("peers", [])
             self._outage.check(self.shard.role.serving, self.loop.time(), peers)
 
     def _send_away(self) -> None:
         """The node is cut off, so clients that wait for others' writes should try another one."""
+        self.front.is_cut_off = True
         reason = "this node cannot reach a majority"
         error = ClusterDown(f"{reason}; the command was not executed, ask another node")
         if count := self.waits.dismiss_clients(error):

@@ -1,6 +1,6 @@
 """Graceful shutdown: every client learns whether its command ran.
 
-    finish    refuse new commands with TRYAGAIN; commit, apply and answer those in flight
+    finish    refuse new commands; commit, apply and answer those in flight
     leave     hand over leadership, disconnect from the other nodes, apply what is committed,
               and write a last snapshot if one is needed
     end       stop consensus, then close the connections

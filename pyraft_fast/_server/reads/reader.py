@@ -233,13 +233,13 @@ class Reader:
         origin.take(value, row)
         return True
 
-    def sample_noop(self, row: BoundCommand, words: Words) -> None:
-        """Check whether a write would be a no-op now, only to update the score."""
+    def sample_noop(self, row: BoundCommand, words: Words) -> object:
+        """Like `_try_noop`, on data that no round has confirmed."""
         self.reading = True
         try:
             with self.host.data_lock:
                 self.host.store.begin_read(self.read_queue.clock_ms)
-                self._try_noop(row, words)
+                return self._try_noop(row, words)
         finally:
             self.reading = False
 

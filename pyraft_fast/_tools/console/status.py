@@ -257,7 +257,7 @@ def _groups(named: ParsedAddresses, member: Address) -> list[dict[str, Any]]:
     try:
         groups, nodes = ask(named, member, "RAFT.GROUPS"), ask(named, member, "CLUSTER", "NODES")
     except RaftException as error:
-        if "CLUSTERDOWN" not in str(error):
+        if not any(code in str(error) for code in ("CLUSTERDOWN", "LOADING")):
             raise
         return []
     rows = map(str.split, nodes.splitlines())

@@ -90,9 +90,8 @@ def test_a_programs_own_calls_keep_their_order_and_leave_room(cluster, command):
 def test_a_pipeline_of_slow_reads_leaves_room_on_a_single_node():
     with Cluster(1, prepare=prepare, machines=[Seats]) as cluster:
         client = cluster.client()
-        client.call("look")
         replies = [client.send("look") for _ in range(COUNT)]
-        assert longest_wait(cluster, replies[-1]) < 1.0
+        assert longest_wait(cluster, replies[-1]) < 0.5
         assert all(reply.result() == 1 for reply in replies)
 
 

@@ -123,7 +123,9 @@ def test_a_node_that_starts_without_a_leader_refuses_data_but_can_be_inspected(
     node = cluster.start(cluster.nodes[0])
     read, ping = (cluster.client(node).send(*words) for words in (("get", "key"), ("ping",)))
     assert ping.result() == "PONG" and ping.seconds == pytest.approx(0.8, abs=0.06)
-    assert read.error.startswith("CLUSTERDOWN") and read.seconds == pytest.approx(1.6, abs=0.06)
+    assert read.error.startswith("LOADING no leader") and read.seconds == pytest.approx(
+        1.6, abs=0.06
+    )
 
 
 @pytest.mark.parametrize("lead_seconds", sample(1, [5, 5.3, 5.6]))

@@ -50,7 +50,7 @@ def assert_no_doubt(cluster: Cluster, counters: list[Counter], refusing: list[No
     """Assert that only these nodes refused, and that exactly the acknowledged writes happened."""
     client = cluster.client()
     for counter in counters:
-        allowed = ("TRYAGAIN", "CLUSTERDOWN") if counter.client.node in refusing else ("",)
+        allowed = ("LOADING", "CLUSTERDOWN") if counter.client.node in refusing else ("",)
         assert counter.refusal in allowed
         assert client.call("get", counter.key) == str(counter.acknowledged)
 

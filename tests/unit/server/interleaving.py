@@ -59,6 +59,7 @@ class Scene:
         digests = rng.choice(["off", "sampled"])
         self.node = FakeNode(folder, self.log, log_max=log_max, digests=digests)
         self.callbacks = Callbacks(self.node)
+        self.progress_at = 0.0  # when one of the node's own batches was last applied
         self.service = NodeService(
             self.node, self.node.engine.settings, self.callbacks, self.loop,
             self._spawn, system,
@@ -79,6 +80,7 @@ class Scene:
         actions = self.actions()
         self.kinds, self.weights = list(actions), list(actions.values())
         self.service.start(self.listener)
+        self._watch_progress(None)
 
     @property
     def consensus(self) -> LateConsensus:
@@ -163,6 +165,14 @@ class Scene:
     def answered(self, op: Op, reply: Any) -> None:
         assert op.reply is UNANSWERED, op
         op.reply, op.high, op.answered_at = reply, self.place, self.loop.now
+        op.progress_at = self.progress_at
+
+    def _watch_progress(self, before: object) -> None:
+        applier = self.service.shard.applier
+        applied = applier.sessions.copy().get(applier.incarnation)
+        if applied != before:
+            self.progress_at = self.loop.now
+        self.loop.call_later(0.05, self._watch_progress, applied)
 
     def ask(self, name: str) -> None:
         future = Once((name,))
@@ -421,14 +431,14 @@ def judge_together(ops: list[Op], effects: dict[str, list[Any]]) -> None:
 
 
 def judge_time(scene: Scene) -> None:
-    """Check that the remaining clients and all calls were answered in time."""
+    """Check that the remaining clients and all calls were answered in time after any progress."""
     for client in scene.clients:
         before = 0.0
         for op in client.ops:
             if op.reply is not UNANSWERED:
-                waited = op.answered_at - max(op.sent_at, before)
+                waited = op.answered_at - max(op.sent_at, before, op.progress_at)
                 assert waited <= ANSWER_SECONDS_MAX + ACK_SLACK_SECONDS, op
                 before = op.answered_at
     for op, _ in scene.calls:
-        waited = op.answered_at - op.sent_at
+        waited = op.answered_at - max(op.sent_at, op.progress_at)
         assert waited <= ANSWER_SECONDS_MAX + ACK_SLACK_SECONDS, op

@@ -19,7 +19,7 @@ class Op:
         self.low = low  # the log position when it was sent
         self.high = -1  # the log position when its reply arrived
         self.sent_at = sent_at
-        self.answered_at = 0.0
+        self.answered_at = self.progress_at = 0.0
         self.reply: Any = UNANSWERED
         self.is_late = False  # sent to a node that has failed
 

@@ -58,7 +58,7 @@ def test_operators_can_inspect_a_node_that_finds_no_majority(tmp_path):
     log = locked_log(tmp_path)
     catch_up = withhold(log, CUT_OFF)
     with running(tmp_path, log) as node, node.client() as client:
-        assert codes(client.ask(*FORBIDDEN)) <= {"-CLUSTERDOWN", "-NOAUTH"}
+        assert codes(client.ask(*FORBIDDEN)) <= {"-LOADING", "-NOAUTH"}
         assert client.ask("auth op pw", "config get timeout") == ["OK", ["timeout", "0"]]
         assert node.engine.may_view("op", "pw")
         catch_up(node)
@@ -86,7 +86,7 @@ def test_a_crash_right_after_a_change_of_users_leaves_no_open_copy(tmp_path, mon
         assert client.ask(*LOCK) == ["OK", "OK"]
     withhold(log, CUT_OFF)
     with running(tmp_path, log) as node, node.client() as stranger:
-        assert codes(stranger.ask(*FORBIDDEN)) == {"-CLUSTERDOWN"}
+        assert codes(stranger.ask(*FORBIDDEN)) == {"-LOADING"}
 
 
 def test_a_transaction_stays_whole_when_the_node_catches_up_in_its_middle(tmp_path):

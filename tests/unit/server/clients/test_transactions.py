@@ -343,7 +343,7 @@ def test_a_node_that_stops_refuses_more_than_a_batch_has_space_for(
         told = [client.reply() for _ in range(102)]
         stopping.join(20)
         assert not stopping.is_alive()
-        assert told[0].startswith("-CLUSTERDOWN") and told[1] is None
+        assert told[0].startswith("-LOADING") and told[1] is None
         assert {reply.split()[0] for reply in told[2:]} == {"-TRYAGAIN"}
 
 

@@ -246,7 +246,7 @@ def asked_at_once(node: FakeNode, count: int, *words: str) -> list[Any]:
         held.set()
 
 
-def test_in_process_writes_are_refused_while_those_of_clients_would_wait(
+def test_in_process_writes_wait_like_those_of_clients(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "PENDING_BATCHES_MAX", 2)
@@ -259,15 +259,10 @@ def test_in_process_writes_are_refused_while_those_of_clients_would_wait(
         node.in_loop(lambda: None)
         read = node.request_async("ping")
         assert str(read.get(10)) == "PONG"
-        refused = [future for future in futures if future.done()]
-        assert len(refused) == 960
-        for future in refused:
-            assert isinstance(future.value, TryAgain)
+        assert len(service(node).front.calls.backlog) == 960
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
-        taken = [future.get(10) for future in futures if future not in refused]
-        assert taken == list(range(1, 41))
-        assert node.request_async("incr", "n").get(10) == 41
+        assert [future.get(10) for future in futures] == list(range(1, 1001))
         assert service(node).front.calls.count == 0
 
 

@@ -14,7 +14,7 @@ from pyraft_fast._server.process.shutdown import QUIET_SECONDS
 from pyraft_fast.errors import TryAgain
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 
-REFUSED = "-TRYAGAIN the node is stopping; the command was not executed"
+REFUSED = "-LOADING the node is stopping; the command was not executed"
 NO_LEADER = RoleStatus("follower", 2, "", "", False)
 
 
@@ -89,7 +89,7 @@ def test_a_stopping_node_without_a_leader_refuses_at_once(tmp_path: Path) -> Non
         eventually(lambda: not service(node).shard.proposer.idle)
         node.engine.stop()
         assert client.reply() == REFUSED
-        assert client.reply().startswith("-TRYAGAIN")
+        assert client.reply().startswith("-LOADING")
         assert log.proposals == []
 
 
@@ -106,7 +106,7 @@ def test_a_stop_ends_though_nothing_is_answered(
         node.engine.stop()
         assert not node.engine.running
         assert writer.reply().startswith("-UNCERTAIN")
-        assert reader.reply().startswith("-CLUSTERDOWN")
+        assert reader.reply().startswith("-LOADING")
 
 
 def test_each_node_of_a_stopping_cluster_waits_for_the_last_writes_of_the_others(
