@@ -54,7 +54,8 @@ def cluster(ports: list[int], folder: str) -> Iterator[list[Client]]:
 
 def main() -> None:
     assert Path(pyraft_fast.__file__).resolve().parents[1] != CHECKOUT, "it is not installed"
-    example = re.findall(r"(?s)```python\n(.*?)```", (CHECKOUT / "README.md").read_text("utf-8"))[0]
+    blocks = re.findall(r"(?s)```python\n(.*?)```", (CHECKOUT / "README.md").read_text("utf-8"))
+    example = next(block for block in blocks if "class Orders" in block)
     ports = free_ports(3)
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "orders.py").write_text(example)

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import base64
 import re
-import shlex
 import signal
 import socket
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,39 +17,13 @@ from pyraft_fast.client import Client
 from tests.e2e.browser import Browser
 from tests.e2e.cluster import (
     LOOPBACK,
-    ROOT,
     WAIT_SECONDS,
     Node,
     eventually,
-    with_ports,
 )
 from tests.e2e.cluster import free_port as spare_port
 from tests.e2e.command_line import PROGRAM, Dev, command
 from tests.e2e.http_client import ask
-
-
-@pytest.mark.smoke
-def test_the_first_examples_of_the_manual_do_what_it_shows(tmp_path: Path) -> None:
-    readme = (ROOT / "README.md").read_text()
-    blocks = re.findall(r"```python\n(.*?)```", readme, re.DOTALL)
-    machine = next(block for block in blocks if "class Orders" in block)
-    handler = re.search(r"(?s)```python\n(.*?)```", (ROOT / "docs/handlers.md").read_text())[1]
-    program = machine.partition("if __name__")[0] + handler.replace(
-        "node()", "node(machines=[Orders])"
-    )
-    session = re.search(r"```console\n(.*?)```", readme, re.DOTALL)[1]
-    with Dev(tmp_path, "orders.py", program=program) as dev:
-        dev.pages()
-        ports = dict(zip(("5010", "5020", "5030"), dev.ports, strict=True))
-        for step in session.split("$ ")[1:]:
-            line, _, shown = step.partition("\n")
-            tool, *words = shlex.split(with_ports(line, ports), comments=True)
-            if tool == "redis-cli":
-                assert subprocess.check_output([tool, "--no-raw", *words], text=True) == shown
-            else:
-                assert command(*words, "-a", dev.ports[0]) == (0, shown)
-        with Client(f":{dev.ports[1]}") as client:
-            assert [client.command("visit", "home") for _ in range(2)] == [1, 2]
 
 
 def test_a_program_runs_as_a_cluster_that_survives_its_leader(tmp_path: Path) -> None:
