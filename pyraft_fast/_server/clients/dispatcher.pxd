@@ -46,3 +46,5 @@ cdef class Dispatcher:
     cdef ReadGroup _read(self, BoundCommand row, list words, ReadGroup group)
     @cython.locals(client=Connection)
     cdef _write(self, BoundCommand row, list words)
+    cdef BoundCommand _variant_of(self, BoundCommand row, list words)
+    cdef _report(self, BoundCommand row, words)

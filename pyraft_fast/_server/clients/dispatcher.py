@@ -225,10 +225,7 @@ class Dispatcher:
             sent = words
             if client.caller.is_restricted or front.translate is not None:
                 row, words = front.permissions.signed(client, row, words)
-            if row.waits_if is not None:
-                row = row.chosen_by(words)
-            elif row.is_long is not None and client.transaction is None and row.is_long(words):
-                row = in_steps(row, client.read_mode, front.calls)
+            row = self._variant_of(row, words)
             if isinstance(client.transaction, Transaction):
                 transaction = client.transaction
                 if transaction.has_writes:
@@ -263,10 +260,7 @@ class Dispatcher:
                     client.run_alone(row, words)
             taken += 1
             self._window.add(row, proposer.added_bytes - added_bytes)
-            if client.rows is not front.rows:
-                client.rows.advance(row.name)
-            if front.monitors and row.name != "monitor":
-                monitor.show(client, sent)
+            self._report(row, sent)
             if client.closing or client.blocked or (row.write and proposer.full):
                 break
             if len(client.out) > bounds.output_bytes_pause:
@@ -274,6 +268,21 @@ class Dispatcher:
         front.stats.commands += taken
         reader.run_joined(client, group)
         return taken
+
+    def _variant_of(self, row: BoundCommand, words: list[str]) -> BoundCommand:
+        """The row for these words, if they decide whether the command blocks or runs in steps."""
+        if row.waits_if is not None:
+            return row.chosen_by(words)
+        if row.is_long is not None and self.connection.transaction is None and row.is_long(words):
+            return in_steps(row, self.connection.read_mode, self._front.calls)
+        return row
+
+    def _report(self, row: BoundCommand, words: list[str]) -> None:
+        """Tell client-side caching and the monitors of a dispatched command."""
+        if self.connection.rows is not self._front.rows:
+            self.connection.rows.advance(row.name)
+        if self._front.monitors and row.name != "monitor":
+            monitor.show(self.connection, words)
 
     def _find(self, name: str) -> Any:
         """The row of a command, or None."""

@@ -66,12 +66,19 @@ def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
 
 def _statistics(service: NodeService) -> dict[str, object]:
     """Return statistics of clients, commands, memory and timers. Those of commands are live."""
-    shard = service.shard
+    shard, stats = service.shard, service.front.stats
     return {
         **shard.memory.info(),
+        "waiting_clients": service.waits.count_parked(),
+        "connections_total": stats.connections,
+        "connections_rejected": stats.rejected,
+        "commands_total": stats.commands,
+        "commands_per_second": stats.per_second,
+        "input_bytes": stats.bytes_in,
+        "output_bytes": stats.bytes_out,
         "connected_clients": len(service.front.clients),
         "clients_max": service.front.clients_max,
-        "evicted_clients": service.front.stats.evicted,
+        "evicted_clients": stats.evicted,
         "command_stats": shard.rows.command_stats,
         "stage_times": {**shard.stage.times},
         "other_stats": (shard.rows.unknown, shard.proposer.refused),
@@ -124,20 +131,13 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     if service is None:
         return found
     shard, consensus = service.shard, service.link.process
-    role, stats, status = _role(service), service.front.stats, service.status
+    role, status = _role(service), service.status
     wal, members = dict(status.get("wal", {})), known_members(service)
     found.update(
         run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
         cluster=service.link.cluster or shard.applier.members.cluster or status.get("cluster", 0),
         incarnation=shard.applier.incarnation,
         uptime_seconds=int(service.system.monotonic() - service.born),
-        waiting_clients=service.waits.count_parked(),
-        connections_total=stats.connections,
-        connections_rejected=stats.rejected,
-        commands_total=stats.commands,
-        commands_per_second=stats.per_second,
-        input_bytes=stats.bytes_in,
-        output_bytes=stats.bytes_out,
         handlers_failed=sum(shard.rows.failures.values()),
         commands_isolated=shard.supervisor.suspects.guilty_commands(),
         leader_busy_with=shard.supervisor.suspects.slow_call_on(role.leader_nid),
