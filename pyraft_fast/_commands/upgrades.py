@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import msgspec
@@ -60,10 +60,36 @@ class MigrationHost(Protocol):
         """The levels of the cluster and its nodes, and the versions of plain handlers."""
 
 
+class PeerReleases:
+    """Compares this node's classes with those of other nodes. This base class has no machines.
+
+    `names` has the command of each call in a batch, and `code` is the one that the batch came with.
+    """
+
+    def own(self) -> bytes:
+        """The outline of this node's classes, for `learn` on other nodes."""
+        return b""
+
+    def learn(self, nid: str, data: bytes) -> None:
+        """Keep another node's outline. Raises ProtocolError."""
+
+    def forget(self, nid: str) -> None:
+        """Drop a node's outline."""
+
+    def is_newer_here(self, names: Sequence[str], code: int) -> bool:
+        """Whether this node has added fields to the batch's release, and accepts all its calls."""
+        return False
+
+    def newer_node(self, names: Sequence[str], code: int, nids: Collection[str]) -> str:
+        """One of `nids` for which that holds, and which is newer than this node too; or ""."""
+        return ""
+
+
 class MachineVersions:
     """The versions of a node's machines, for the serving side. This base class has no machines."""
 
     executor = Executor()
+    releases = PeerReleases()
 
     def attach(self, cluster: MigrationHost) -> None:
         """The node starts serving."""

@@ -39,12 +39,27 @@ class ResultHeader(NamedTuple):
 
     @property
     def is_returned(self) -> bool:
-        """Whether the leader leaves the batch to its own node."""
+        """Whether the leader leaves a batch to another node. No such entry takes effect.
+
+        That is the batch's own node, unless `results` holds a `Delegation`.
+        """
         return not self.term
 
     def encode(self) -> bytes:
         """As the beginning of an entry's payload."""
         return system_command([COMPUTED, *self])
+
+
+class Delegation(NamedTuple):
+    """A batch that the leader leaves to a node with newer code; see `pipe.Uncomputed`."""
+
+    nid: str
+    incarnation: int
+    start: int
+    batch: int
+    commands: int
+    code: int
+    payload: bytes
 
 
 def system_command(words: list[object]) -> bytes:
@@ -112,6 +127,13 @@ class Executor:
     def run(self, words: list[Any], failure: Callable[[str, BaseException], Any]) -> Result:
         """Run a call or a migration's step, and store nothing. `failure` makes an error reply."""
         raise NotImplementedError
+
+    def watch_unknown(self) -> None:
+        """Until `end`, the caller drops the result of any call that meets unknown fields."""
+
+    def has_met_unknown(self) -> bool:
+        """Whether a call has fetched or replaced an item with such fields since `watch_unknown`."""
+        return False
 
     def abort(self, error: Any) -> Result:
         """Clean up after a call that did not return, and make `error` its result."""

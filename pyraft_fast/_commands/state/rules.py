@@ -40,3 +40,4 @@ EXACT_QUERIES: Final = 7  # in a write that a handler calls, indexes refuse misl
 REVISED_READY_WRITES: Final = 7  # ready-made machines store windows, delays, retries and owners
 DEFAULTS_FOR_READS: Final = 7  # a read has a factory's default stored, whatever the factory's code
 SCRIPTS_WHEN_FULL: Final = 7  # a full node's scripts run, until their first write needs memory
+NEWER_CODE_WRITES: Final = 7  # nodes that know this level pass writes to newer code, at any level

@@ -139,7 +139,7 @@ class Shard:
         )  # fmt: skip
         self.stage = Stage(
             host, loop, self.applier, self.reader, self.rows.failures, state, self.availability,
-            self.clocks, self.supervisor, self.resume_log, system,
+            self.clocks, self.supervisor, versions.rollout, self.resume_log, system,
         )  # fmt: skip
         self.takeover = Takeover(
             host, self.proposer, link, self.roles, self.availability, self.events,

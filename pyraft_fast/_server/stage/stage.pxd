@@ -20,7 +20,7 @@ cdef class Progress:
 
 
 cdef class Staged(CallTally):
-    cdef public object batch, header, entry, took_ms
+    cdef public object batch, header, entry, took_ms, newer_nid
     cdef public tuple key, session
     cdef public list parts, changes
     cdef public dict numbers
@@ -31,7 +31,7 @@ cdef class Staged(CallTally):
 
 cdef class Stage:
     cdef public object failure, soon, times, _flight, _may_compute, _log_time_ms
-    cdef object _state, _supervisor, _monotonic, _drain_soon
+    cdef object _state, _supervisor, _rollout, _monotonic, _drain_soon
     cdef public bint is_busy
     cdef public dict _queue
     cdef Applier _applier

@@ -7,8 +7,14 @@ with. Calls see the stored state plus the changes in flight. Nothing here is nee
 entry names the state that it was computed from (`state.computed`), and if it is skipped, the stage
 runs its calls again.
 
-The leader may lack a command, or have other types for it, while a program is rolled out. It then
-*returns* the batch through the log and pauses, and the batch's own node computes it.
+While a program is rolled out, code that knows the added fields runs a write (`upgrades.rollout`):
+
+- A leader that has added fields runs the calls of older nodes.
+- If a call on an older leader meets such fields, the leader *delegates* the batch to a newer node.
+- If the leader lacks a command, or differs in another way, it *returns* the batch to its own node.
+
+A batch is delegated or returned through the log, so that its node has all earlier changes. The
+leader pauses until the result arrives.
 
 Slow calls are computed in several time slices, and the node serves its clients in between. A slow
 timer also ends the round of timers: the others get no result, and are called again behind whatever
@@ -31,6 +37,7 @@ from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import (
     PART,
+    Delegation,
     ResultHeader,
     count_parts,
     system_command,
@@ -40,7 +47,7 @@ from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._ipc.system import System
 from pyraft_fast._limits import KIB, MIB, RECORD_BYTES_MAX
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal
+from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal, unpackb
 from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.cluster.availability import Availability
@@ -52,6 +59,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.stage.call_supervisor import CallSupervisor
 from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._server.writes.calls import Calls, CallTally
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import SURELY_NOT, RaftException
@@ -70,6 +78,7 @@ MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it aga
 EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
+NO_SESSION: Final = (0, 0, 0)
 
 
 class Staged(CallTally):
@@ -90,6 +99,7 @@ class Staged(CallTally):
         self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
         self.is_barrier = False  # nothing can be computed until it is applied
         self.skips_timers = False
+        self.newer_nid = ""  # the node that gets it if a call meets unknown fields
         self.progress: Progress | None = None  # while some of its calls have yet to run
 
 
@@ -117,7 +127,7 @@ class Stage:
     """Computes batches in order, and proposes them. Loop thread only.
 
         queued ─► computing (`progress`) ─► proposed (`entry`) ─► applied, and forgotten
-           ▲               └─► returned to its node ─┐ │
+           ▲               └─► left to another node ─┐ │
            └─────────────────── skipped ◄────────────┴─┘
 
     - All but the queued batches are in `_flight`, in the order of their entries. Each was computed
@@ -129,7 +139,8 @@ class Stage:
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, applier: Applier, reader: Reader,
         failures: dict[str, int], state: ShardState, availability: Availability, clocks: Clocks,
-        supervisor: CallSupervisor, drain_soon: Callable[[], None], system: System,
+        supervisor: CallSupervisor, rollout: Rollout, drain_soon: Callable[[], None],
+        system: System,
     ) -> None:  # fmt: skip
         self._host = host
         self._loop = loop
@@ -137,6 +148,7 @@ class Stage:
         self._results = applier.results
         self._executor = applier.results.executor
         self._reader = reader
+        self._rollout = rollout
         self._proposer: Proposer = reader.proposer
         self._state, self._supervisor, self._monotonic = state, supervisor, system.monotonic
         self._may_compute, self._log_time_ms = availability.may_compute, clocks.now_ms
@@ -229,12 +241,11 @@ class Stage:
     def _skipped(self, head: Header, header: ResultHeader | None) -> None:
         """An entry has had no effect."""
         key = head.incarnation, head.start, head.batch
-        is_own = (head.incarnation, head.start) == (self._applier.incarnation, self._proposer.start)
         if header is not None and header.is_returned:
-            found = self._proposer.returned(head.batch) if is_own and not self._leads else None
-            if found is not None and head.term == self._applier.term:
+            batch = self._left_to_this_node(key, header)
+            if batch is not None and head.term == self._applier.term and not self._leads:
                 self._drop_flight()
-                self._enqueue(Staged(Uncomputed(*key, *found)))
+                self._enqueue(Staged(batch))
             return
         for staged in self._flight:
             ours = staged.header
@@ -246,6 +257,21 @@ class Stage:
                 staged.misses += ours is not None and 0 < ours.until_ms <= head.time_ms
                 self._start_over(staged.session if self._ahead(staged) > 1 else None)
                 return
+
+    def _left_to_this_node(self, key: Key, header: ResultHeader) -> Uncomputed | None:
+        """The batch that the leader has returned or delegated, if this node has to compute it."""
+        own_session = self._applier.incarnation, self._proposer.start
+        if header.results:
+            delegation = Delegation._make(unpackb(header.results))
+            if (delegation.incarnation, delegation.start) == own_session:
+                self._proposer.returned(delegation.batch)  # it then gathers larger batches
+            nid, *batch = delegation
+            return Uncomputed(*batch) if nid == self._host.nid else None  # type: ignore[arg-type]
+        incarnation, start, number = key
+        if (incarnation, start) != own_session or self._leads:
+            return None
+        pending = self._proposer.returned(number)
+        return None if pending is None else Uncomputed(*key, *pending)
 
     def _follows_in_order(self, staged: Staged) -> bool:
         """Whether the batches that its session needs first are in flight before it.
@@ -347,8 +373,18 @@ class Stage:
             return False
         staged.is_barrier |= staged.changes_meaning or staged.has_watched_call
         is_own = batch.incarnation == self._applier.incarnation
-        if not is_own and batch.code != (staged.code or 1):
+        may_run = is_own or not self._leads or batch.code == (staged.code or 1)
+        is_delegated = False
+        if self._rollout.others and self._leads and calls and not staged.changes_meaning:
+            names = [words[0] for words, _ in calls.values()]
+            may_run = may_run or self._rollout.is_newer_here(names, batch.code)
+            if may_run and len(batch.payload) <= PART_BYTES:  # which a header can hold
+                staged.newer_nid = self._rollout.newer_node(names, batch.code)
+                is_delegated = bool(staged.newer_nid) and self._rollout.has_met_unknown(names)
+        if not may_run:
             self._return(staged)
+        elif is_delegated:
+            self._delegate(staged)
         elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
             ids = [sent.header.id for sent in self._flight if sent.header is not None]
             base = ids[-1] if ids else self._results.state_id
@@ -363,8 +399,23 @@ class Stage:
         return packb([self._applier.incarnation, self._proposer.start, next(self._serials)])
 
     def _return(self, staged: Staged) -> None:
-        staged.is_barrier, staged.header = True, ResultHeader(self._new_id())
-        staged.entry = Computed(*staged.key, 1, 0, staged.header.encode())
+        """Leave a batch to its own node."""
+        self._pause_for(staged, staged.key, ResultHeader(self._new_id()))
+
+    def _delegate(self, staged: Staged) -> None:
+        """Leave a batch to a newer node, and drop whatever its calls have done here."""
+        batch = staged.batch
+        delegation = Delegation(
+            staged.newer_nid, *staged.key, batch.count, batch.code, batch.payload
+        )
+        staged.progress, staged.changes, staged.numbers = None, [], {}
+        # The entry has no session, or a sender with release 0.6 would take its batch for returned.
+        header = ResultHeader(self._new_id(), results=packb([*delegation]))
+        self._pause_for(staged, NO_SESSION, header)
+
+    def _pause_for(self, staged: Staged, key: Key, header: ResultHeader) -> None:
+        staged.is_barrier, staged.header = True, header
+        staged.entry = Computed(*key, 1, 0, header.encode())
         self._propose(staged)
         self.extend_pause()
         self._loop.call_later(RETURNED_SECONDS, self._end_pause, staged)
@@ -375,6 +426,10 @@ class Stage:
             return
         if self._loop.time() < self._paused_until:
             self._loop.call_at(self._paused_until, self._end_pause, staged)
+            return
+        if staged.newer_nid:  # another node takes it, or else this one
+            self._rollout.shun(staged.newer_nid)
+            self._start_over()
             return
         self._flight.pop()
         self._queue = {
@@ -400,12 +455,17 @@ class Stage:
             before_ms, store.now_ms, reader.reading = store.now_ms, now_ms, True
             self._supervisor.begin(goes_on)
             self._executor.begin(earlier + staged.changes)
+            if staged.newer_nid:
+                self._executor.watch_unknown()
             try:
                 self._run_calls(staged, progress)
             finally:
                 is_timed, until_ms = self._executor.end()
                 self._supervisor.end()
                 store.now_ms, reader.reading = before_ms, False
+        if staged.newer_nid and self._executor.has_met_unknown():
+            self._delegate(staged)
+            return
         progress.limit(until_ms)
         if is_timed:
             progress.since_ms = now_ms
@@ -445,6 +505,9 @@ class Stage:
             if result is None:
                 progress.done = place
                 self._rest(staged, TRIAL_POLL_SECONDS)
+                return
+            if staged.newer_nid and self._executor.has_met_unknown():
+                self._rollout.note_unknown(words[0])
                 return
             data, changes, size, answer = result
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:

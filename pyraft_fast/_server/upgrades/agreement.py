@@ -36,6 +36,7 @@ class Program(NamedTuple):
 
     `shift_ms` is how far its wall clock is ahead of the log's, or None if unknown.
     `memory` says how full it is, and `machines` which classes it has for its typed machines.
+    `unheard` are the members whose programs it does not know, and which should reply at once.
     """
 
     level: int
@@ -43,6 +44,7 @@ class Program(NamedTuple):
     shift_ms: int | None = None
     memory: MemoryStatus = MemoryStatus()
     machines: NodeOffers = MappingProxyType({})
+    unheard: tuple[str, ...] = ()
 
 
 class _Class(Struct, array_like=True):
@@ -63,6 +65,7 @@ class _Body(Struct, array_like=True):
     permille: int
     machines: dict[str, tuple[_Class, ...]]
     reaches: tuple[int, ...]
+    unheard: tuple[str, ...] = ()
 
 
 def encode(program: Program) -> bytes:
@@ -76,6 +79,8 @@ def encode(program: Program) -> bytes:
     }
     reaches = [meaning.reach for offer in program.offers.values() for meaning in offer]
     fields = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
+    if program.unheard:
+        fields.append([*program.unheard])
     return packb([PROGRAM_NOTE, NOTE_VERSION, *fields])
 
 
@@ -94,9 +99,8 @@ def decode(note: bytes) -> Program | None:
         name: {offer.version: MachineOffer(offer.code, offer.is_usable) for offer in known}
         for name, known in body.machines.items()
     }
-    return Program(
-        body.level, offers, body.shift_ms, MemoryStatus(body.is_full, body.permille), machines
-    )
+    memory = MemoryStatus(body.is_full, body.permille)
+    return Program(body.level, offers, body.shift_ms, memory, machines, body.unheard)
 
 
 def can(offer: tuple[Meaning, ...], wanted: Meaning) -> bool:

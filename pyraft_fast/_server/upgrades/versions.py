@@ -64,6 +64,8 @@ from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.upgrades.agreement import Program, can, decode, encode, next_agreement
 from pyraft_fast._server.upgrades.peers import UNREPORTED, PeerPrograms
 from pyraft_fast._server.upgrades.programs import Function, Functions, lacking
+from pyraft_fast._server.upgrades.rollout import PREFIX as OUTLINE_PREFIX
+from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._storage.disk import OS_DISK, Disk
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
 from pyraft_fast.future import Future
@@ -168,6 +170,9 @@ class Versions:
         )
         self.machines.attach(self)
         self.executor = self.machines.executor
+        self.rollout = Rollout(
+            self.machines.releases, self.peers, loop.time, owner.send_note, self._warn
+        )
 
     @property
     def has_others(self) -> bool:
@@ -275,7 +280,13 @@ class Versions:
     def announce(self) -> None:
         """Announce this node's program, clock and memory use."""
         if self.peers.members:
-            self.owner.send_note("", encode(self.owner.describe(self.mine)))
+            program = self.owner.describe(self.mine)._replace(unheard=self._unheard())
+            self.owner.send_note("", encode(program))
+        self.rollout.share(self.mine.machines, self.is_current, again=True)
+
+    def _unheard(self) -> tuple[str, ...]:
+        """The members that may have other classes. The first writes cannot wait for their tick."""
+        return tuple(self.peers.below(1)) if self.mine.machines else ()
 
     def propose_shift(self, shift_ms: int) -> None:
         """Correct the distance between the log's clock and the members' wall clocks."""
@@ -285,6 +296,10 @@ class Versions:
     def receive(self, nid: str, note: bytes) -> bool:
         """Handle a note from another node. Returns False if it is about something else."""
         try:
+            if note.startswith(OUTLINE_PREFIX):
+                self.rollout.receive(nid, note)
+                self.rollout.share(self.mine.machines, self.is_current)
+                return True
             program = decode(note)
         except ProtocolError as error:
             logger.warning("node %s: %s", nid, error)
@@ -295,9 +310,12 @@ class Versions:
         self.peers.receive(nid, program)
         if before.memory.is_full != program.memory.is_full:
             self.owner.peer_memory_changed()
-        if before[:2] != program[:2] or before.machines != program.machines:
-            if before is UNREPORTED:
-                self.announce()  # it may have just started, and be waiting for our note
+        has_other_classes = before.machines != program.machines
+        if has_other_classes:
+            self.rollout.forget(nid)
+        if before is UNREPORTED or has_other_classes or self.host.nid in program.unheard:
+            self.announce()  # it may have just started, and be waiting for our note
+        if has_other_classes or (before.level, before.offers) != (program.level, program.offers):
             self._compare(nid, program)
             self._follow_up()
         return True
@@ -343,6 +361,8 @@ class Versions:
         self._leads, self._is_young = leads, is_young
         if self._asked_level > self.host.store.level:  # repeat that ahead of the waiting writes
             self._proposed = (-1, 0.0)
+        if self._unheard():  # the note from this node's start may have found no link yet
+            self.announce()
         self._look_again()
         self._follow_up()
 
@@ -377,6 +397,7 @@ class Versions:
         repeat their own requests for a level, since a command that was admitted asks only once.
         """
         self._warn_conflicts()
+        self.rollout.share(self.mine.machines, self.is_current)
         agreement = self.host.store.agreement
         is_due = self._proposed[0] != agreement.index or self.loop.time() >= self._proposed[1]
         has_majority = 2 * len(self._counted()[0]) > len(self.peers.members) + 1

@@ -16,6 +16,7 @@ cdef class MachineExecutor(Executor):
     cdef MachineTransaction _transaction
     cdef object _find_part, _rng
     cdef long long _calls, _seeded
+    cdef bint _watches_unknown, _has_met_unknown
 
     cdef _add(self, list changes)
     @cython.locals(transaction=MachineTransaction, overlay=Overlay)

@@ -54,6 +54,7 @@ class MachineExecutor(Executor):
         self.steps: Any = None  # `Registry`
         self._rng = SeededRandom(0)
         self._calls = self._seeded = 0
+        self._watches_unknown = self._has_met_unknown = False
 
     @property
     def random(self) -> SeededRandom:
@@ -77,6 +78,7 @@ class MachineExecutor(Executor):
     def end(self) -> tuple[bool, int]:
         transaction, is_timed, until_ms = self._transaction, False, 0
         overlays, transaction.overlays = transaction.overlays or {}, None
+        self._watches_unknown = False
         for title, overlay in overlays.items():
             is_timed = is_timed or overlay.is_timed
             until_ms = min(until_ms or overlay.until_ms, overlay.until_ms or until_ms)
@@ -95,6 +97,8 @@ class MachineExecutor(Executor):
             try:
                 if find is None:
                     answer = self.steps.compute_switch(words)
+                elif self._watches_unknown:
+                    answer = self._write_tentatively(find(words), words)
                 else:
                     answer = find(words).write(None, words)
             finally:
@@ -126,6 +130,20 @@ class MachineExecutor(Executor):
         finally:
             transaction.captured = None
         return _failed(error)
+
+    def watch_unknown(self) -> None:
+        self._watches_unknown, self._has_met_unknown = True, False
+
+    def has_met_unknown(self) -> bool:
+        return self._has_met_unknown
+
+    def _write_tentatively(self, run: Any, words: list[Any]) -> Any:
+        run.is_tentative = True
+        try:
+            return run.write(None, words)
+        finally:
+            run.is_tentative = False
+            self._has_met_unknown = run.has_met_unknown
 
     def abort(self, error: Any) -> Result:
         self._transaction.captured = None

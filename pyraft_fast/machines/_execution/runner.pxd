@@ -31,7 +31,7 @@ cdef class CommandRun:
     cdef public object catalog
     cdef public object admitted_entry
     cdef public object admitted_name
-    cdef public bint is_typed
+    cdef public bint is_typed, is_tentative, has_met_unknown
     cdef public Py_ssize_t count
     cdef public GapScreen screen
 

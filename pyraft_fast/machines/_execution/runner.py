@@ -94,6 +94,8 @@ class CommandRun:
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
         self.count = len(self.readers)
         self.screen: GapScreen | None = None  # for writes prepared before a migration's switch
+        self.is_tentative = False  # newer code runs the write again if it meets unknown fields
+        self.has_met_unknown = False  # in the last write
 
     def enter(self, name: Any) -> bool:
         """Call `admit`, unless its last verdict still holds."""
@@ -166,13 +168,14 @@ class CommandRun:
             has_changes = transaction.settle()
             if transaction.captured is not None:
                 self._check_bindings(self.bindings)
-            if has_changes:
+            if has_changes and not (self.is_tentative and transaction.has_unknown):
                 transaction.commit()
             return value
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
             transaction.is_open = False  # even if `end` cannot be called, the next command runs
+            self.has_met_unknown = transaction.has_unknown
             transaction.end()
 
     def _check_bindings(self, bindings: list[Any]) -> None:

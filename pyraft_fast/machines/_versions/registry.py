@@ -26,6 +26,7 @@ from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, Migration
+from pyraft_fast.machines._versions.outlines import Outlines
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.renames import open_questions
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
@@ -40,6 +41,7 @@ class Registry(MachineVersions):
         self.executor = executor
         self._transaction = transaction
         self.lineages: dict[str, Lineage] = {}
+        self.releases = Outlines(lambda: self.lineages, executor.codes)
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}
         self._has_versions = False

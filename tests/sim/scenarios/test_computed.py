@@ -490,8 +490,11 @@ def test_a_new_field_of_a_tuple_survives_too() -> None:
     with Cluster(machines=[Path]) as cluster:
         leader, node = cluster.leader(), cluster.restart(cluster.follower(), machines=[LongerPath])
         cluster.wait_ready()
-        firsts = [cluster.request(one, "path.add") for one in (node, leader, node)]
-        assert firsts == [[1, 2], [1], [1, 2]]
+        assert cluster.request(node, "path.add") == [1, 2]
+        cluster.kill(node)  # or it would run the next write too
+        assert cluster.request(leader, "path.add") == [1]
+        cluster.wait_ready(cluster.start(node))
+        assert cluster.request(node, "path.add") == [1, 2]
 
 
 @pytest.mark.long

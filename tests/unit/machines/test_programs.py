@@ -93,3 +93,18 @@ def test_an_index_has_the_new_keys_of_a_dict_that_was_assigned(before: list[str]
         "int, dict(by=Index('rows'))", "R, dict(by=Index('rows', 'name'))"
     )
     play(source, [("write", before), ("write", [assign, queries])])
+
+
+@pytest.mark.parametrize("leader", [1, 2])
+def test_a_rollout_gives_the_newer_result_only_because_newer_code_runs(leader, monkeypatch) -> None:
+    record = "@dataclass\nclass Seat:\n    guest: str\n    #2 added: int = 0\n"
+    source = program(value="Seat", classes=record)
+    steps = [
+        ("release", 2),
+        ("write", ["m.a['1'] = Seat('ann', added=7)"]),
+        ("rollout", leader, ["m.a['1'] = Seat('bob')"]),
+    ]
+    play(source, steps)
+    monkeypatch.setattr("pyraft_fast._server.upgrades.rollout.Rollout.receive", lambda *_: None)
+    with pytest.raises(AssertionError, match="bob"):
+        play(source, steps)

@@ -105,6 +105,11 @@ class Drawing:
             for step in (self._adding(), *(self._step() for _ in range(5))):
                 if not (self._is_mixed and step[0] != "write" and self._makes_records(repr(step))):
                     yield step
+        if not (removes or self._changes.requires):  # both releases can run the same statements
+            self._statements.own = ""
+            for leader in (1, 2):
+                yield "rollout", leader, *(self._write() for _ in range(5))
+            self._statements.own = "added"
         if (choice := rng.random()) < 0.5:
             yield "break", self._changed_row()
         elif choice < 0.8:

@@ -10,6 +10,7 @@
 | `("wait", seconds)` | lets time pass |
 | `("restart",)`, `("failover",)` | restarts from a snapshot and from the log; changes the leader |
 | `("release", number)` | deploys release 1 or 2 over the data of the other |
+| `("rollout", leader, lines, ...)` | writes through node 1 with release 1, while node 2 has 2 |
 | `("break", source)` | deploys a `Changed` record that lacks a field, and follows any advice |
 | `("strand", source, row)` | the same, while only a waiting timer holds such a record |
 
@@ -32,6 +33,7 @@ from pyraft_fast.client._typed import written
 from pyraft_fast.errors import CommandError, Duplicate, RaftException
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing import Cluster
+from pyraft_fast.testing._programs import ProgramCode
 from tests.unit.machines.programs.kinds import NEW, OLD, PLAIN
 from tests.unit.machines.programs.mirror import Mirror
 from tests.unit.machines.programs.plain import Plain
@@ -184,7 +186,7 @@ class Player:
         getattr(self, f"_{name}")(*args)
         if name not in ("read", "break", "strand"):
             self._read(STATE)
-            self._compare_feed(is_new_node=name in ("restart", "release"))
+            self._compare_feed(is_new_node=name in ("restart", "release", "rollout"))
 
     def _compare_feed(self, is_new_node: bool) -> None:
         if self._mirror is None or is_new_node:
@@ -250,6 +252,37 @@ class Player:
     def _release(self, number: int) -> None:
         self._choose(number)
         self.cluster.upgrade(self.names["M"])
+
+    def _rollout(self, leader: int, *writes: list[str]) -> None:
+        """Whichever node leads, the results must be those of release 2, which is deployed."""
+        cluster, first = self.cluster, self._releases[1]
+        start, programs = cluster._start, {1: ProgramCode(machines=[first["M"]])}
+
+        def start_mixed(number: int, saved: Any) -> Any:
+            with mock.patch.object(cluster, "_program", programs.get(number, cluster._program)):
+                return start(number, saved)
+
+        with mock.patch.object(cluster, "_start", start_mixed):
+            cluster.restart()
+        if cluster.leader.number != leader:
+            cluster.change_leader()
+        with self._taking_any_line(1, self._former), self._taking_any_line(2, {}):
+            for lines in writes:
+                reply = cluster._replica(1).node[first["M"]].run(lines)
+                statements = partial(outcomes, self._both, lines=lines, hidden="added")
+                compare(outcome(reply.get), outcome(partial(self._plain.write, statements)), lines)
+        with mock.patch.object(cluster._program, "dismiss"):  # node 1 is not among its nodes
+            cluster.restart()
+
+    def _taking_any_line(self, release: int, words: dict[str, str]) -> Any:
+        """Let a release translate the statements itself, since the caller cannot choose it."""
+        usual = {old: name for name, old in words.items()}
+
+        def run(names: Any, m: Any, lines: list[str]) -> list[str]:
+            shown = outcomes(names, m, [substituted(words, line) for line in lines], "added")
+            return [substituted(usual, text) for text in shown]
+
+        return mock.patch.dict(self._releases[release], outcomes=run)
 
     def _break(self, source: str) -> None:
         """Whatever a refusal advises, the fields that both releases declare must survive."""

@@ -1,0 +1,111 @@
+"""Finds the node that should run a batch while the members have different classes for a machine.
+
+Such members send each other an outline of their classes every second, and at once after a change.
+`machines._versions.outlines` compares those. A cluster with one release sends none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.state.rules import NEWER_CODE_WRITES
+from pyraft_fast._commands.upgrades import NodeOffers, PeerReleases
+from pyraft_fast._limits import DIGESTS_BYTES_MAX
+from pyraft_fast._native._entry import unpackb
+from pyraft_fast._serialization import convert, packb
+from pyraft_fast._server.upgrades.peers import PeerPrograms
+
+KIND: Final = "outline"
+PREFIX: Final = packb([KIND, 0, 0])[:-1]
+SHUNNED_SECONDS: Final = 3.0  # for which a node gets no batch after it has left one undone
+
+
+class Rollout:
+    """The other releases among the members. Loop thread only."""
+
+    def __init__(
+        self, releases: PeerReleases, peers: PeerPrograms, time: Callable[[], float],
+        send_note: Callable[[str, bytes], None], warn: Callable[[str], None],
+    ) -> None:  # fmt: skip
+        self._releases = releases
+        self._peers = peers
+        self._time = time
+        self._send_note = send_note
+        self._warn = warn
+        self.others: dict[str, bool] = {}  # by node: whether it can compute a batch now
+        self._shunned_until: dict[str, float] = {}
+        self._sent: dict[str, bytes] = {}  # the last note for each node
+        self._received: dict[str, bytes] = {}
+        self._delegated: set[str] = set()  # the commands that have met unknown fields here
+
+    # Notes
+
+    def share(self, machines: NodeOffers, is_current: bool, again: bool = False) -> None:
+        """Send the outline to the members with other classes: if it is news, or with `again`."""
+        differing = []
+        for nid in self._peers.members:
+            program = self._peers.program_of(nid)
+            if program.level >= NEWER_CODE_WRITES and program.machines != machines:
+                differing.append(nid)
+        for nid in (self.others.keys() | self._sent.keys()).difference(differing):
+            self.forget(nid)
+        if not (differing and machines):
+            return
+        note = packb([KIND, 0, [is_current, self._releases.own()]])
+        if len(note) > DIGESTS_BYTES_MAX:
+            self._warn(
+                "this program has more types than nodes can list to each other, so during the "
+                "rollout older code may run writes on items with newer fields"
+            )
+            return
+        for nid in differing:
+            if again or self._sent.get(nid) != note:
+                self._sent[nid] = note
+                self._send_note(nid, note)
+
+    def receive(self, nid: str, note: bytes) -> None:
+        """Handle a note that begins with `PREFIX`. Raises ProtocolError."""
+        is_current, outline = convert(unpackb(note)[2], tuple[bool, bytes], "a note on a release")
+        if note != self._received.get(nid):
+            self._releases.learn(nid, outline)
+            self._received[nid] = note
+            self._sent.pop(nid, None)  # it may have just started, and lack our outline
+        self.others[nid] = is_current and self._time() >= self._shunned_until.get(nid, 0.0)
+
+    def forget(self, nid: str) -> None:
+        """Drop what is known of a node that has left, or has another program."""
+        self._releases.forget(nid)
+        for by_node in (self.others, self._shunned_until, self._sent, self._received):
+            by_node.pop(nid, None)
+        if not self.others:
+            self._delegated.clear()
+
+    # For the stage. `names` has the command of each call in a batch, and `code` is the batch's.
+
+    def is_newer_here(self, names: Sequence[str], code: int) -> bool:
+        """Whether this node should run a batch that comes from another release."""
+        return self._releases.is_newer_here(names, code)
+
+    def newer_node(self, names: Sequence[str], code: int) -> str:
+        """A running node that has added fields and can run the batch, or ""."""
+        running = [nid for nid, can_compute in self.others.items() if can_compute]
+        return self._releases.newer_node(names, code, running)
+
+    def note_unknown(self, name: str) -> None:
+        """A call has met unknown fields, so its command's later calls go to a newer node untried.
+
+        Otherwise a raffle that fetches only its winner's record would have to be won twice.
+        """
+        self._delegated.add(unpinned(name.lower()))
+
+    def has_met_unknown(self, names: Sequence[str]) -> bool:
+        """Whether any of these commands has done so during this rollout."""
+        return any(unpinned(name.lower()) in self._delegated for name in names)
+
+    def shun(self, nid: str) -> None:
+        """A node has not computed its batch. It gets no more until it has shown that it runs."""
+        if nid in self.others:
+            self.others[nid] = False
+            self._shunned_until[nid] = self._time() + SHUNNED_SECONDS

@@ -1,0 +1,213 @@
+"""Tells which of two releases should run a write: the one that knows the added fields.
+
+Old code cannot know that `replace(order, state="sent")` keeps a newer `paid`, and that a new
+`Order(...)` under the same key does not. So nodes with different classes exchange their *outlines*,
+and the stage lets the newer release run the calls of the older one.
+
+A release that only removes a field is not newer in this sense, and neither is the one before it.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.upgrades import PeerReleases
+from pyraft_fast._limits import MIB
+from pyraft_fast.errors import ProtocolError
+from pyraft_fast.machines._classes.shape import Method
+from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.schema import Schema, Type, describe, differences, record_fields
+
+OUTLINE_BYTES_MAX: Final = 16 * MIB  # after decompression
+OWN: Final = ""  # in place of this node's id
+
+
+class Signature(msgspec.Struct, array_like=True):
+    """How a write is called. `code` is its share in the code of a batch; see `Executor.codes`."""
+
+    code: int
+    version: int
+    since: int
+    least: int
+    parameters: list[tuple[str, Type]]  # a variadic one comes last, with a star before its name
+    answer: Type
+    renames: list[dict[str, str]]  # what `Stored` has named in the answer and in each parameter
+
+    def accepts(self, older: Signature, is_typed: bool) -> bool:
+        """Whether this write can run a call that was made for `older`.
+
+        Python callers (`is_typed`) use the stored names of fields, and others the declared ones.
+        """
+        if (self.version, self.since) != (older.version, older.since):
+            return False
+        if self.least > older.least or len(self.parameters) < len(older.parameters):
+            return False
+        if not is_typed and self.renames[: len(older.renames)] != older.renames:
+            return False
+        for (old_name, old), (name, new) in zip(older.parameters, self.parameters, strict=False):
+            if name != old_name or any(differences(name, old, new)):
+                return False
+        return not any(differences("the answer", older.answer, self.answer))
+
+
+class StateOutline(msgspec.Struct, array_like=True):
+    """The class that a node has for a machine's state."""
+
+    version: int
+    checksum: int  # as in `CatalogEntry.former`
+    fields: frozenset[str]  # paths, such as "orders" and "orders[].paid"
+
+
+class Outline(msgspec.Struct, array_like=True):
+    """The machines that a node can use, and their writes."""
+
+    machines: dict[str, StateOutline]
+    writes: dict[str, Signature]
+
+
+class Outlines(PeerReleases):
+    """See the base class for what its methods mean."""
+
+    def __init__(
+        self, lineages: Callable[[], Mapping[str, Lineage]], codes: Mapping[str, int]
+    ) -> None:
+        self._lineages = lineages
+        self._codes = codes
+        self._outlines = {OWN: Outline({}, {})}  # by node
+        self._encoded = b""  # this node's
+        self._in_charge: dict[str, int] | None = None  # the versions in this node's outline
+        self._entries: list[catalog.CatalogEntry] = []  # on which `_verdicts` rest
+        self._verdicts: dict[tuple[str, str, str], bool] = {}  # of `_may_run`
+
+    def own(self) -> bytes:
+        self._refresh()
+        return self._encoded
+
+    def learn(self, nid: str, data: bytes) -> None:
+        try:
+            packed = zlib.decompressobj().decompress(data, OUTLINE_BYTES_MAX)
+            self._outlines[nid] = msgspec.msgpack.decode(packed, type=Outline)
+        except (zlib.error, msgspec.DecodeError, RecursionError) as error:
+            raise ProtocolError(f"invalid outline of a release: {error}") from None
+        self._verdicts.clear()
+
+    def forget(self, nid: str) -> None:
+        self._outlines.pop(nid, None)
+
+    def is_newer_here(self, names: Sequence[str], code: int) -> bool:
+        return bool(self._newer_than_sender([OWN], names, code))
+
+    def newer_node(self, names: Sequence[str], code: int, nids: Collection[str]) -> str:
+        return min(self._newer_than_sender(nids, names, code), default="")
+
+    def _newer_than_sender(self, nids: Iterable[str], names: Sequence[str], code: int) -> list[str]:
+        """A batch does not name its release, but only that release's signatures give its code."""
+        self._refresh()
+        for sender, outline in self._outlines.items():  # this node comes first
+            if _code_of(outline, names) == code:
+                distinct = set(names)
+                return [
+                    nid
+                    for nid in nids
+                    if all(self._may_run(nid, sender, name) for name in distinct)
+                ]
+        return []
+
+    def _may_run(self, nid: str, sender: str, name: str) -> bool:
+        """Whether a node is newer than a call's sender and this node, and accepts the call."""
+        command, is_typed = unpinned(name.lower()), "@" in name
+        key = nid, sender, f"{command}@" if is_typed else command
+        if key not in self._verdicts:
+            runner, older = self._outlines[nid], self._outlines[sender]
+            signature = runner.writes.get(command)
+            self._verdicts[key] = (
+                signature is not None
+                and signature.accepts(older.writes[command], is_typed)
+                and self._is_newer(runner, older)
+                and (nid == OWN or self._is_newer(runner, self._outlines[OWN]))
+            )
+        return self._verdicts[key]
+
+    def _is_newer(self, outline: Outline, other: Outline) -> bool:
+        return self._has_added(outline, other) and not self._has_added(other, outline)
+
+    def _has_added(self, outline: Outline, other: Outline) -> bool:
+        """Whether one release has a field that the other lacks, and has not removed.
+
+        The catalog has the last class that all nodes shared. A class without one of its fields has
+        removed that field, unless it was in charge before and is back through a rollback.
+        """
+        for name, lineage in self._lineages().items():
+            ours, theirs = outline.machines.get(name), other.machines.get(name)
+            if ours is None or theirs is None or ours.version != theirs.version:
+                continue
+            added = ours.fields - theirs.fields
+            if theirs.checksum not in lineage.entry.former:
+                added -= _fields_of(lineage.entry.schema)
+            if added:
+                return True
+        return False
+
+    def _refresh(self) -> None:
+        """Follow the catalog, which says which classes are in charge."""
+        lineages = self._lineages()
+        entries = [lineage.entry for lineage in lineages.values()]
+        in_charge = {
+            name: lineage.active
+            for name, lineage in lineages.items()
+            if not lineage.conflict and lineage.active in lineage.releases
+        }
+        if in_charge != self._in_charge:
+            outline = self._outlines[OWN] = self._outline_of(in_charge)
+            packed = msgspec.msgpack.encode(outline, order="deterministic")
+            self._encoded = zlib.compress(packed)
+        if in_charge != self._in_charge or entries != self._entries:
+            self._verdicts.clear()
+        self._in_charge, self._entries = in_charge, entries
+
+    def _outline_of(self, in_charge: Mapping[str, int]) -> Outline:
+        outline = Outline({}, {})
+        for machine, version in in_charge.items():
+            release = self._lineages()[machine].releases[version]
+            checksum = catalog.checksum([release.schema, release.labels])
+            outline.machines[machine] = StateOutline(version, checksum, _fields_of(release.schema))
+            for name, method in release.methods.items():
+                if method.is_write and name in self._codes:
+                    outline.writes[name] = _signature_of(method, version, self._codes[name])
+        return outline
+
+
+def _signature_of(method: Method, version: int, code: int) -> Signature:
+    parameters = [(each.name, describe(each.form.codec)) for each in method.parameters]
+    if method.more is not None:
+        parameters.append((f"*{method.more.name}", describe(method.more.form.codec)))
+    renames = [
+        {stored: own for stored, own in form.traits.stated.items() if stored != own}
+        for form in (method.answer, *method.forms)
+    ]
+    answer = describe(method.answer.codec)
+    return Signature(code, version, method.since, method.least, parameters, answer, renames)
+
+
+def _fields_of(schema: Schema) -> frozenset[str]:
+    paths = set(schema)
+    for field, described in schema.items():
+        paths |= record_fields(field, described)
+    return frozenset(paths)
+
+
+def _code_of(outline: Outline, names: Sequence[str]) -> int | None:
+    """The code that a node would give a batch with these calls, or None if it lacks one."""
+    code = 1
+    for name in names:
+        signature = outline.writes.get(unpinned(name.lower()))
+        if signature is None:
+            return None
+        code += signature.code
+    return code
