@@ -36,8 +36,8 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
         removals, notes = _evolution(lineage)
         notes += [*advice.misread_calls(lineage), *_unfilled(lineage)]
         generated = (
-            f"{lineage.name} has a new field with a generated default, so reads of old items get "
-            "TRYAGAIN until all have it. If they may share one value, use `Stored(missing=...)`"
+            f"{lineage.name} has a new field with a generated default, so reads of old items wait "
+            "until it is stored. If they may share one value, use `Stored(missing=...)`"
         )
         is_filling = False
         try:

@@ -11,12 +11,14 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from decimal import setcontext
+from itertools import chain, repeat
 from typing import Any
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES
 from pyraft_fast._commands.state.copies import Unshared, copied
-from pyraft_fast._commands.state.rules import TRUE_IN_UNIONS
+from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS, TRUE_IN_UNIONS
 from pyraft_fast._commands.words import arity_error
+from pyraft_fast._legacy.machines.factories import word_lacks_varying
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
 from pyraft_fast.errors import CommandError, TryAgain
@@ -43,10 +45,14 @@ class GapScreen:
                 return True
         return False
 
-    def refuse(self, name: str, words: Any) -> None:
+    def refuse(self, name: str, words: Any, level: int) -> None:
         """Raise TryAgain for such a command, since each node would make up another value."""
-        if self.finds(words):
+        if self.finds(words) and (level >= DEFAULTS_FOR_READS or self._lacks_varying(words)):
             raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
+
+    def _lacks_varying(self, words: Any) -> bool:
+        arguments = zip(chain(self.forms, repeat(self.more)), words[1:], strict=False)
+        return any(form and word_lacks_varying(form, word) for form, word in arguments)
 
     def prepare(self, complete: Callable[[Any], None], words: Any) -> None:
         """Call `complete` for the few commands that need it."""
@@ -125,7 +131,7 @@ class CommandRun:
     def call(self, words: Any) -> Any:
         """Call the method, in a context that is the same in every thread."""
         if self.screen is not None and self.transaction.captured is None:
-            self.screen.refuse(self.name, words)
+            self.screen.refuse(self.name, words, self.transaction.level)
         try:
             value = Context().run(self._call, words)
         except BaseException:

@@ -23,6 +23,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions import advice, catalog
 from pyraft_fast.machines._versions.completion import fills
+from pyraft_fast.machines._versions.default_writer import DefaultWriter
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, Migration
@@ -56,6 +57,7 @@ class Registry(MachineVersions):
 
     def attach(self, cluster: MigrationHost) -> None:
         self.cluster = cluster
+        self._transaction.default_writer = DefaultWriter(cluster)
         self._transaction.decimals = decimal.getcontext().copy()
         self._drivers = {}
 

@@ -11,7 +11,7 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.timer_holds import TIMER_FIELDS
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast.errors import ConfigError
+from pyraft_fast.errors import ConfigError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, shape_of
 from pyraft_fast.machines._state.tables import StoredDict
@@ -104,16 +104,27 @@ class Release:
         return self.tables.get(field, self.machine._fields)
 
     def awaits_defaults(self) -> bool:
-        """Whether a value lacks a generated default, which each reader would make up anew."""
-        notes = noting()
+        """Whether a value lacks a generated default. If so, the node has the defaults stored."""
         for field in self.with_generated:
-            view = self.part_of(field)
-            names = reversed(dict.keys(view.data)) if field in self.tables else [field]
-            for name in names if view.is_incomplete else ():  # the last ones are filled last
-                if (stored := get_untracked(view.data, name)) is not None:
-                    view.form_of(name).fetch(stored, notes)
-                if notes.lacks_generated:
+            if self._lacks_generated(field):
+                try:
+                    self.part_of(field).refuse_incomplete(
+                        field, None if field in self.tables else field
+                    )
+                except TryAgain:
                     return True
+        return False
+
+    def _lacks_generated(self, field: str) -> bool:
+        view, notes = self.part_of(field), noting()
+        if not view.is_incomplete:
+            return False
+        names = reversed(dict.keys(view.data)) if field in self.tables else [field]
+        for name in names:  # the last ones are filled last
+            if (stored := get_untracked(view.data, name)) is not None:
+                view.form_of(name).fetch(stored, notes)
+            if notes.lacks_generated:
+                return True
         return False
 
     def recorded_generated(self, stored: catalog.CatalogEntry) -> set[str]:

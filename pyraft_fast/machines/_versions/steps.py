@@ -18,6 +18,7 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END, SPARE
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
+from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, swap
 
@@ -47,6 +48,9 @@ class MigrationSteps:
     def apply(self, serial: int, step: str, *arguments: Any) -> None:
         """Run a step, unless another one came first."""
         before, store = self._entry, self._transaction.store
+        if step == DEFAULTS_STEP:
+            self._store_defaults(serial, *arguments)
+            return
         if serial != before.serial or not hasattr(self, step):  # or it was made for another level
             return
         outdate(store)
@@ -98,6 +102,12 @@ class MigrationSteps:
         for view in self._transaction.views.get(title, ()):
             view.update(items[::3])
         return self._entry
+
+    def _store_defaults(self, version: int, title: str, items: list[Any]) -> None:
+        """A `fill` from any node. It leaves the serial alone, or reads would hold up the leader."""
+        if version == stored_version(self._databases, self._machine) and not self._entry.is_frozen:
+            outdate(self._transaction.store)
+            self.fill(title, items)
 
     def filled(self, field: str, has_generated: bool, *dropped: str) -> CatalogEntry:
         """Record that a field is complete. Readers of changes have yet to see generated values."""

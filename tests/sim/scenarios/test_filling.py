@@ -8,7 +8,7 @@ from uuid import UUID, uuid4
 import pytest
 
 from pyraft_fast import read, write
-from pyraft_fast.machines._versions import completion
+from pyraft_fast.machines._versions import completion, registry
 from tests.sim.cluster import Cluster
 from tests.unit.machines.bench import machine
 
@@ -31,6 +31,7 @@ def release(*fields):
 @pytest.mark.long
 @pytest.mark.parametrize("does_canary_lead", [False, True])
 def test_filling_goes_on_beside_a_node_of_the_next_release(monkeypatch, does_canary_lead) -> None:
+    monkeypatch.setattr(registry, "DefaultWriter", lambda cluster: None)  # only the leader fills
     monkeypatch.setattr(completion, "PAGE_NAMES", 1)
     with Cluster(machines=release()) as cluster:
         cluster.client().call("m.add")

@@ -37,8 +37,8 @@ def test_a_generated_default_that_holds_up_reads_is_announced() -> None:
         bench = Bench(machine({"t": dict[str, new]}), before=holding(old, old(1)))
         return "".join(forecast(bench.store, bench.versions, {})["warnings"])
 
-    assert warnings(field(default_factory=uuid4)).count("TRYAGAIN") == 1
-    assert "TRYAGAIN" not in warnings(None)
+    assert warnings(field(default_factory=uuid4)).count("generated default") == 1
+    assert "generated default" not in warnings(None)
 
 
 def test_the_work_of_filling_grows_only_with_the_items(monkeypatch) -> None:

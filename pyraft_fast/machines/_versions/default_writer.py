@@ -1,0 +1,107 @@
+"""Stores the defaults that reads on this node are waiting for.
+
+Release 2 adds `id: UUID = field(default_factory=uuid4)`. Nobody can tell whether a factory gives
+the same value twice, so a read may see its result only once that is stored. The leader fills all
+items when every node has the release; see `completion`. Until then, any node that has the class
+sends the items that its reads need through the log. If two nodes do, the first entry wins.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Generator, Iterator
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._commands.upgrades import MIGRATE, MigrationHost
+from pyraft_fast.future import Future
+from pyraft_fast.machines._state.transaction import StoreView
+from pyraft_fast.machines._versions.catalog import stored_version
+from pyraft_fast.machines._versions.completion import pages
+
+DEFAULTS_STEP: Final = "defaults"  # in place of a serial, its entry has the machine's version
+POLL_SECONDS: Final = 0.002
+LOST_SECONDS: Final = 2.0  # after which a proposed entry counts as lost
+ITEMS_PER_ENTRY: Final = 100  # that a pass over a whole store fills for the cost of one entry
+
+
+class Request(NamedTuple):
+    """Items of one store, and the future of the reads that wait for them."""
+
+    names: set[str]
+    done: Future
+
+
+class DefaultWriter:
+    """Proposes the completed items of one node. Loop thread only."""
+
+    def __init__(self, cluster: MigrationHost) -> None:
+        self._cluster = cluster
+        # These are by the id of the view.
+        self._requests: dict[int, Request] = {}  # that have not begun
+        self._passes: dict[int, Future] = {}  # over whole stores
+        self._entries: Counter[int] = Counter()  # for single items, since the last pass
+
+    def request(self, view: StoreView, name: str | None) -> Future:
+        """Have an item completed, or with None, all of them. The future says if that worked."""
+        if name is None:
+            return self._request_all(view)
+        if id(view) not in self._requests:
+            self._requests[id(view)] = Request(set(), Future((DEFAULTS_STEP,)))
+            self._start(self._store_requested(view))
+            self._entries[id(view)] += 1
+            # A read of 10,000 items must not need as many entries, one after the other.
+            if self._entries[id(view)] > 1 + len(view.data) // ITEMS_PER_ENTRY:
+                self._request_all(view)
+        self._requests[id(view)].names.add(name)
+        return self._requests[id(view)].done
+
+    def _request_all(self, view: StoreView) -> Future:
+        if id(view) not in self._passes:
+            self._passes[id(view)] = Future((DEFAULTS_STEP,))
+            self._start(self._store_all(view))
+        return self._passes[id(view)]
+
+    def _start(self, job: Iterator[None]) -> None:
+        """Run a job later, since nothing may be proposed while a command runs."""
+        self._cluster.loop.call_soon(self._resume, job)
+
+    def _resume(self, job: Iterator[None]) -> None:
+        try:
+            with self._cluster.host.data_lock:
+                next(job)
+        except StopIteration:
+            return
+        self._cluster.loop.call_later(POLL_SECONDS, self._resume, job)
+
+    def _store_requested(self, view: StoreView) -> Iterator[None]:
+        names, done = self._requests.pop(id(view))
+        is_stored = yield from self._store(view, sorted(names))
+        self._cluster.loop.call_later(POLL_SECONDS, done.set, is_stored)
+
+    def _store_all(self, view: StoreView) -> Iterator[None]:
+        is_stored = yield from self._store(view, list(dict.keys(view.data)))
+        del self._entries[id(view)]
+        self._cluster.loop.call_later(POLL_SECONDS, self._passes.pop(id(view)).set, is_stored)
+
+    def _store(self, view: StoreView, names: list[str]) -> Generator[None, None, bool]:
+        """Send one page at a time. Returns False if one has not taken effect."""
+        if view.conversion is not None:  # the store still has an earlier version's items
+            return False
+        loop, machine = self._cluster.loop, view.title.partition(".")[0]
+        version = stored_version(view.transaction.databases, machine)
+        for _, title, items in pages(view, names, is_urgent=True):
+            if items:
+                self._cluster.propose([MIGRATE, machine, version, DEFAULTS_STEP, title, items])
+            lost_at = loop.time() + LOST_SECONDS
+            yield
+            while _is_awaited(view, items):
+                if loop.time() > lost_at:
+                    return False
+                yield
+        return True
+
+
+def _is_awaited(view: StoreView, items: list[Any]) -> bool:
+    """Whether an item of a page still has its old value."""
+    pairs = zip(items[::3], items[1::3], strict=True)
+    return any(view.data.get(name) == old for name, old in pairs)
