@@ -78,7 +78,8 @@ def encode(program: Program) -> bytes:
         for name, known in program.machines.items()
     }
     reaches = [meaning.reach for offer in program.offers.values() for meaning in offer]
-    fields = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
+    fields: list[object] = [program.level, program.shift_ms, offers, *program.memory]
+    fields += [machines, reaches]
     if program.unheard:
         fields.append([*program.unheard])
     return packb([PROGRAM_NOTE, NOTE_VERSION, *fields])
