@@ -26,7 +26,8 @@ from pyraft_fast._storage.disk import ENDLESS_BYTES, Disk, opened
 from pyraft_fast.errors import RaftException, StorageError
 
 TAIL_BYTES: Final = 64 * MIB  # log kept for lagging peers although a snapshot covers it
-TAIL_BYTES_MAX: Final = 1024 * MIB  # the same for live peers that need it
+TAIL_BYTES_MAX: Final = 1024 * MIB  # the same for live peers that need it,
+TAIL_SNAPSHOTS: Final = 4  # plus this many times the size of the snapshot
 SHORT_SHARE: Final = 4  # space is short if under 1/4 is free after the next snapshot
 GAIN_SHARE: Final = 16  # a snapshot is worthwhile if it frees 1/16 of the space
 TRY_SECONDS: Final = 5.0  # how long the log yields all space to a snapshot that may not fit
@@ -88,8 +89,13 @@ class DiskSpace:
 
     @property
     def tail_bytes_max(self) -> int:
-        """The same for live peers that need it."""
-        return min(TAIL_BYTES_MAX, self._usable // 4)
+        """The same for live peers that need it, while the disk has room.
+
+        If a link is faster than the writes, less than a snapshot's size is logged while that
+        snapshot crosses it. A peer that is several times as far behind will not catch up.
+        """
+        wanted_bytes = TAIL_BYTES_MAX + TAIL_SNAPSHOTS * self._found.newest
+        return min(wanted_bytes, self._usable // (4 if self._is_short else 2))
 
     @property
     def snapshots_kept(self) -> int:

@@ -36,7 +36,7 @@ cdef class Driver:
     cdef public BatchIntake intake
     cdef public Transfers transfers
     cdef object _host, _me, _serving, _server, _loop, _turn_callback, _written_callback, _soft
-    cdef object _reported, _resender, _lasts, _distances, _durable
+    cdef object _reported, _resender, _lasts, _distances, _durable, _silence
     cdef tuple _followed
     cdef HardState _hard
     cdef Mailbox _mailbox

@@ -47,6 +47,7 @@ from pyraft_fast._consensus.transport.peers import LinkTarget, PeerLinks
 from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, encode_forward
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
+from pyraft_fast._consensus.transport.silence import SilenceWatch
 from pyraft_fast._consensus.transport.snapshots import (
     SnapshotFile,
     SnapshotOffer,
@@ -74,7 +75,6 @@ from pyraft_fast.errors import ProtocolError, StorageError, check
 
 TICK_SECONDS: Final = TICK_MS / 1000
 TAIL_ENTRIES: Final = 1000  # entries kept although a snapshot covers them
-TAIL_ENTRIES_MAX: Final = 20_000  # the same, if live peers need them
 SNAPSHOT_AGAIN_SECONDS: Final = 2.0  # after a transfer that failed
 SLOW_TICKS: Final = 100  # between rounds of housekeeping
 AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
@@ -130,6 +130,7 @@ class Driver:
         self.snapshot_fetcher = SnapshotFetcher(self)
         self.log_export = LogExport(self.raft.log, self._loop.time)
         self.callers: dict[str, Caller] = {}  # of each peer's newest link, even a closed one
+        self._silence = SilenceWatch(self._links, self.callers)
         self.readiness = PeerReadiness(self.raft)
         self._mailbox = parts.mailbox
         self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
@@ -216,6 +217,8 @@ class Driver:
         if self._ticks_to_slow <= 0:
             self._ticks_to_slow = SLOW_TICKS
             self.sender.tick()
+            self._end_useless_transfers()
+            self._silence.check()
             self.rollback_detector.record_progress()
             self.readiness.expire(self._poller.time())
             self.disk_space.check()
@@ -296,6 +299,7 @@ class Driver:
         """Resume everything that was waiting for the link to `nid`."""
         for note in self.readiness.own_notes.values():
             send_note(self._links, self.raft.membership, nid, note)
+        self._silence.link_up(nid)
         self.sender.link_up(nid)
         self.receiver.link_up(nid)
         self._report_role(None)
@@ -304,6 +308,7 @@ class Driver:
 
     def link_down(self, nid: str) -> None:
         """Tell the core and the serving process that the link to `nid` is down."""
+        self._silence.link_down(nid)
         self._report_role(None)
         self.raft.unreachable(nid)
         self.wake()
@@ -344,6 +349,12 @@ class Driver:
         self._update_links()
         self.readiness.forget(caller.nid)
         self._links.greeted(caller.nid, caller.addr)
+        self._silence.called_again(caller.nid)
+
+    def peer_part(self, caller: Caller) -> None:
+        """Part of a frame has arrived, which shows that its link and its sender are alive."""
+        caller.heard_at = self._poller.time()
+        self.transfers.on_partial(caller)
 
     def peer_frame(self, caller: Caller, frame: Frame) -> None:
         """Handle a frame from another member. Raises ProtocolError."""
@@ -585,7 +596,20 @@ class Driver:
         if found is not None and found.path != self._damaged:
             self.raft.compact(self._keep_from(found.index) - 1)
             self.disk.compact(self.raft.log.first)  # the core may not have heard of the commit
+            self._end_useless_transfers()
         self._prune()
+
+    def _end_useless_transfers(self) -> None:
+        """A snapshot helps a member to catch up only if this leader can send the log behind it."""
+        for nid, index in self.sender.catching_up().items():
+            if not self.raft.is_leader or nid not in self.raft.progress:
+                self.sender.abort(nid, "this node is not its leader any more")
+            elif index + 1 < self.raft.log.first:
+                self.sender.abort(
+                    nid,
+                    "the log behind it grew too large to keep, so the transfer starts over. The "
+                    "link must be faster than the writes, and this node's disk needs room for them",
+                )
 
     def _prune(self) -> None:
         kept = self.disk_space.snapshots_kept
@@ -610,9 +634,7 @@ class Driver:
         wal = self._wal
         disk_space = self.disk_space
         lowest = max(index + 1 - TAIL_ENTRIES, wal.begin_of_last(disk_space.tail_bytes, index))
-        floor = max(
-            index + 1 - TAIL_ENTRIES_MAX, wal.begin_of_last(disk_space.tail_bytes_max, index)
-        )
+        floor = wal.begin_of_last(disk_space.tail_bytes_max, index)
         for nid, progress in self.raft.progress.items():
             if self._links.is_up(nid):
                 lowest = min(lowest, progress.match + 1)
@@ -640,7 +662,7 @@ class Driver:
             self._snapshot_ended(nid, False)
             return
         try:
-            self.sender.start(nid, self.snapshot)
+            self.sender.start(nid, self.snapshot, needs_log=True)
         except StorageError as error:
             self.snapshot_damaged(self.snapshot.path, error)
             self._snapshot_ended(nid, False)

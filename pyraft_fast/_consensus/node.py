@@ -455,7 +455,7 @@ class ConsensusNode:
     def peer_part(self, caller: Caller) -> None:
         """Part of a frame from a member."""
         if self._driver is not None:
-            self._driver.transfers.on_partial(caller)
+            self._driver.peer_part(caller)
 
     def link_up(self, nid: str) -> None:
         """A link opened."""

@@ -43,6 +43,8 @@ def status_of(
         "fsync": fsync,
         "is_disk_full": driver.disk_space.holds_up_log,
         "lacks_room": driver.receiver.lacks_room,
+        "sending": driver.sender.describe(),
+        "receiving": driver.receiver.describe(),
         "is_writing": not driver.disk.is_idle(),
         "wal": driver.disk.stats()._asdict(),
         "cluster": me.cluster,

@@ -80,6 +80,7 @@ class SimHost:
         return self.store.data
 
     def log_info(self, msg: str) -> None:
+        self.machine.log += f"{msg}\n"
         self.machine.log_event("says: %s", msg)
         self.machine.simulation.diverging.said(self.machine, msg)
 
@@ -331,7 +332,7 @@ class Machine:
         self.program = 0  # its version: see `programs`
         self.child_kills = 0  # since it started
         self.is_told_to_stop = False  # since it started
-        self.log = ""  # what a `Program` has logged, over all starts
+        self.log = ""  # what the node has logged, over all starts
         self.release = simulation.release  # see `seats`
         self.zookeeper: Any = None  # its server, once that runs
         self.is_full = False  # its memory

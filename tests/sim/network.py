@@ -49,6 +49,7 @@ class Stream:
         self.other: Stream | None = None
         self.is_closed = False
         self.is_over = self.is_breaking = False
+        self.is_swallowed = False  # a proxy accepts its bytes and its close, and passes nothing on
         self.last = 0.0  # when the newest delivery arrives at the other end
         self.held: list[tuple[bytes, bool]] = []
         self.queue: deque[tuple[bytes, bool]] = deque()  # (piece, whether its write continues)
@@ -194,7 +195,7 @@ class Network:
     def send(self, stream: Stream, data: bytes) -> None:
         """Send one write to the other end."""
         other = stream.other
-        if stream.is_closed or other is None or stream.process.is_dead:
+        if stream.is_closed or other is None or stream.process.is_dead or stream.is_swallowed:
             return
         if other.process.is_dead and not stream.is_breaking:
             stream.is_breaking = True
@@ -298,7 +299,7 @@ class Network:
 
     def _tell_other(self, stream: Stream) -> None:
         other = stream.other
-        if other is None:
+        if other is None or stream.is_swallowed:
             return
         way = self.way(stream.host, other.host)
         arrival = max(stream.last, self.world.now + way.delay)
@@ -317,6 +318,13 @@ class Network:
     def break_stream(self, stream: Stream, seconds: float) -> None:
         """Make one side's kernel give up on the connection after `seconds`."""
         stream.process.after(seconds, stream.lost)
+
+    def swallow(self, one: str, other: str) -> None:
+        """The open connections in one direction go dead without either kernel noticing."""
+        self.count("connection swallowed")
+        for stream in self.streams:
+            if stream.host == one and stream.other is not None and stream.other.host == other:
+                stream.is_swallowed = True
 
     def abandon(self, process: Process) -> None:
         """Keep the connections to a process open for good, as its kernel does if it is frozen."""

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._commands.state import footprint
-from pyraft_fast._consensus import driver, node
+from pyraft_fast._consensus import disk_space, driver, node
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.transport import large_messages, sender, snapshots
 from pyraft_fast._ipc import pipe
@@ -139,7 +139,7 @@ def compiled_sizes(shape: Shape) -> Iterator[tuple[object, str, Any]]:
     yield large_messages, "LONG_BYTES_MIN", shape.long_bytes
     yield sender, "PEER_QUEUE_BYTES_MAX", shape.queue_bytes
     yield driver, "TAIL_ENTRIES", shape.tail_entries
-    yield driver, "TAIL_ENTRIES_MAX", 20 * shape.tail_entries + 20
+    yield disk_space, "TAIL_BYTES_MAX", shape.tail_bytes_max
 
 
 @contextmanager

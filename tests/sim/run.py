@@ -26,6 +26,7 @@ from tests.sim.archives import Archive
 from tests.sim.checks import Checks
 from tests.sim.clients import Clients
 from tests.sim.consumers import Consumers
+from tests.sim.distance import Distance
 from tests.sim.diverging import Diverging
 from tests.sim.kinds import Kinds
 from tests.sim.ledgers import Ledgers
@@ -250,6 +251,9 @@ class Simulation:
                 self.archive.check()
             elif (self.options.diverges or self.seed % 4 == 1) and shape.digests != "off":
                 self.diverging.play()
+                return self.report()
+            if self.seed % 4 == 3:
+                Distance(self).play()
         return self.report()
 
     def _leave_behind(self) -> None:

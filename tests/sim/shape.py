@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
+from pyraft_fast._consensus.disk_space import TAIL_BYTES_MAX
 from pyraft_fast._limits import WINDOW_BYTES_MIN
 from pyraft_fast._native._entry import HEADER_SIZE
 from tests.sim import features
@@ -58,6 +59,8 @@ class Shape:
     window_bytes: int = WINDOW_BYTES_MIN
     chunk_bytes: int = 1024
     tail_entries: int = 10
+    tail_bytes_max: int = TAIL_BYTES_MAX
+    snapshot_seconds: float = 0.05  # that writing one may take
     answer_seconds: float = 1.0
     disk_delay: tuple[float, float] = (0.0002, 0.001)
     late_seconds: float = 0.02  # that a disk thread's report may take, now and then
@@ -162,6 +165,7 @@ def draw(rng: Random, options: Options, faults: dict[str, int], kinds: Collectio
         shape.fault_seconds = min(shape.fault_seconds, 3.0)  # these runs have extra phases
         if not shape.value_bytes:  # snapshots of long values would never catch up
             shape.tail_entries = min(shape.tail_entries, 3)  # so that nodes install snapshots
+    shape.tail_bytes_max = 2000 * (shape.tail_entries + 1)
     shape.is_mixed = rng.random() < MIXED_SHARE
     return shape
 

@@ -264,7 +264,8 @@ class SimSnapshotWriter(SnapshotWriter):
             self._pid = 0
             self._finish(str(error))
             return
-        process.after(process.world.random.random() * 0.05, self._write, meta, frozen)
+        seconds_max = process.machine.simulation.shape.snapshot_seconds
+        process.after(process.world.random.random() * seconds_max, self._write, meta, frozen)
 
     def _write(self, meta: Any, items: list[Any]) -> None:
         if not self.busy:

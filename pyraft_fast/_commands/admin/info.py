@@ -12,7 +12,7 @@ are:
 - Modes: loading and password (bool), fsync and reads (str).
 - unready: why the node is not ready, or "". Other members have `ready` once they have reported.
 - Snapshots: last_save_seconds (epoch), last_save_duration_seconds, saving, last_save_ok, forks,
-  last_fork_us, snapshot_index, log_commands (since the last snapshot).
+  last_fork_us, snapshot_index, log_commands (since the last snapshot), transfers (their progress).
 - Raft: role (leader, follower, candidate, learner, observer, joining or removed), state (one
   letter), term, index (last applied), commit_index, last_index, leader_nid, leader_addr.
 - Security: tls_port, links (how nodes authenticate: "secret", "tls", both or "open"),
@@ -84,6 +84,7 @@ _RAFT_LINES: Final = {
     "reads_max_age": "reads_max-age",
     "reads_local": "reads_local",
     "other_clusters": "other_clusters",
+    "transfers": "transfers",
     "pending_batches": "pending_batches",
     "consensus_pid": "consensus_pid",
     "consensus_restarts": "consensus_restarts",

@@ -87,8 +87,13 @@ class PeerLink:
 
     def leave_unless_at(self, address: str) -> None:
         """Drop a connection to another address. The kernel keeps it open for a frozen process."""
-        if self.outlet.is_open and address != self._dialled:
-            self._drop(logging.INFO, f"the peer is at {address} now")
+        if address != self._dialled:
+            self.replace(f"the peer is at {address} now")
+
+    def replace(self, why: str) -> None:
+        """Drop the connection, if there is one, and dial again."""
+        if self.outlet.is_open:
+            self._drop(logging.INFO, why)
 
     def _redial(self, channel: _Channel) -> None:
         """A dial that began while the peer's machine was down would wait for its timeout."""

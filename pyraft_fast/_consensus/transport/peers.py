@@ -59,6 +59,11 @@ class PeerLinks:
         if nid in self._links:
             self._links[nid].leave_unless_at(addr)
 
+    def redial(self, nid: str, why: str) -> None:
+        """Replace the connection to `nid`."""
+        if nid in self._links:
+            self._links[nid].replace(why)
+
     def _give_hint(self, link: PeerLink) -> None:
         addr = self._hints.get(link.target.nid)
         link.hints = [] if addr is None or addr == link.target.addr else [addr]

@@ -25,6 +25,7 @@ from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.frames import FrameType, Offset, SnapshotAck, SnapshotChunk
 from pyraft_fast._consensus.transport.identity import PeerHost
+from pyraft_fast._consensus.transport.transfer_progress import TransferProgress
 from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import Frame, encode_frame
@@ -82,12 +83,17 @@ SendFrame = Callable[[str, list[bytes]], bool]
 class _Transfer:
     """One snapshot on its way to one node."""
 
-    def __init__(self, nid: str, disk: Disk, fd: int, path: str, offer: SnapshotOffer) -> None:
+    def __init__(
+        self, nid: str, disk: Disk, fd: int, path: str, offer: SnapshotOffer,
+        progress: TransferProgress, needs_log: bool,
+    ) -> None:  # fmt: skip
         self._disk = disk
         self.nid = nid
         self.fd = fd
         self.path = path
         self.offer = offer
+        self.progress = progress
+        self.needs_log = needs_log  # False if the receiver has the log, and only wants other data
         self.acked = -1  # bytes the receiver said it has; -1 before its first answer
         self.sent = 0
         self.is_reading = False
@@ -128,7 +134,20 @@ class SnapshotSender:
         """The indexes of the snapshots being sent. The entries after them will be needed."""
         return [transfer.offer.index for transfer in self._transfers.values()]
 
-    def start(self, nid: str, snapshot: SnapshotFile) -> None:
+    def catching_up(self) -> dict[str, int]:
+        """The receivers that lack the log, with the indexes of their snapshots."""
+        transfers = self._transfers.values()
+        return {transfer.nid: transfer.offer.index for transfer in transfers if transfer.needs_log}
+
+    def describe(self) -> list[str]:
+        """The progress of each transfer."""
+        return [transfer.progress.describe() for transfer in self._transfers.values()]
+
+    def abort(self, nid: str, why: str) -> None:
+        """End the transfer to `nid` as failed."""
+        self._end(nid, False, why)
+
+    def start(self, nid: str, snapshot: SnapshotFile, needs_log: bool = False) -> None:
         """Begin to send `snapshot` to `nid`, unless a transfer to it is under way.
 
         Raises StorageError when the file cannot be read.
@@ -145,7 +164,10 @@ class SnapshotSender:
         offer = SnapshotOffer(
             snapshot.index, snapshot.term, snapshot.time_ms, size_bytes, snapshot.membership
         )
-        self._transfers[nid] = _Transfer(nid, self._disk, fd, snapshot.path, offer)
+        progress = TransferProgress(f"sending a snapshot to node {nid}", size_bytes, self._host.log)
+        self._transfers[nid] = _Transfer(
+            nid, self._disk, fd, snapshot.path, offer, progress, needs_log
+        )
         self._host.log(
             logging.INFO,
             f"sending the snapshot of index {offer.index} ({offer.total_bytes} bytes) to {nid}",
@@ -193,6 +215,7 @@ class SnapshotSender:
             elif transfer.acked < 0:
                 return  # stale: the answer to the latest offer will say where to resume
             transfer.acked = offset
+            transfer.progress.advance(offset)
             self._pump(transfer)
 
     def _offer(self, transfer: _Transfer) -> None:
@@ -286,6 +309,7 @@ class SnapshotReceiver:
         self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
         self._offer: SnapshotOffer | None = None
         self._partial: PartialSnapshot | None = None
+        self._progress: TransferProgress | None = None
         # The latest acknowledgement and its recipient.
         self._answer: tuple[str, bytes] | None = None
         self._answered_at = 0.0
@@ -303,6 +327,13 @@ class SnapshotReceiver:
     def lacks_room(self) -> bool:
         """Whether this node needs a snapshot that does not fit on its disk."""
         return self._unfit_index > self._commit()
+
+    def describe(self) -> str:
+        """The progress of the transfer, or "" if there is none or its sender has given up."""
+        silence = asyncio.get_running_loop().time() - self._answered_at
+        if self._partial is None or self._progress is None or silence > SILENCE_SECONDS_MAX:
+            return ""
+        return self._progress.describe()
 
     def close(self) -> None:
         """Stop receiving. The partial file stays on disk, so the transfer can resume."""
@@ -396,11 +427,15 @@ class SnapshotReceiver:
                 f"from {nid}",
             )
         self._offer, self._unfit_index = offer, 0
+        title = f"receiving a snapshot from node {nid}"
+        self._progress = TransferProgress(title, offer.total_bytes, self._host.log)
         await self._advance(nid, offer, self._partial, "resume")
 
     async def _advance(
         self, nid: str, offer: SnapshotOffer, partial: PartialSnapshot, state: str
     ) -> None:
+        if self._progress is not None:
+            self._progress.advance(partial.offset)
         if partial.offset < offer.total_bytes:
             self._acknowledge(nid, offer, partial.offset, state)
             return

@@ -102,7 +102,9 @@ def _writes_refused(service: NodeService) -> str:
 
 def _snapshots(service: NodeService) -> dict[str, object]:
     writer = service.saving.writer
+    transfers = [*service.status.get("sending", []), service.status.get("receiving")]
     return {
+        "transfers": "; ".join(filter(None, transfers)),
         "saving": writer.busy,
         "last_save_seconds": service.saving.seconds,
         "last_save_ok": not writer.last_error,

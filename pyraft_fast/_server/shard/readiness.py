@@ -38,6 +38,7 @@ class Readiness:
         self._versions, self._router = shard.versions, shard.rows.router
         self._settings, self._memory = settings, shard.memory
         self._is_disk_full = self._lacks_room = False
+        self._receiving = ""  # how far a snapshot from another node has come
         self._unanswered = 0  # seconds without a status of consensus
         self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
         self._commit = 0  # a second ago
@@ -125,6 +126,8 @@ class Readiness:
 
     def progress(self) -> str:
         """Describe how far a replay has come."""
+        if self._receiving:
+            return f"the node is {self._receiving}"
         if self._guard.is_undecided:
             return "the node's data differ from another's, and no majority has confirmed them"
         if self._gate.loading:
@@ -183,7 +186,8 @@ class Readiness:
         self._take(status)
         if is_late and self._unsynced == STUCK_SECONDS and not self._is_disk_full:
             self._host.log_warn(f"{self._why_stuck()} to the log; the node is not ready meanwhile")
-        if self.is_replaying and self._loop.time() - self._logged >= PROGRESS_SECONDS:
+        is_due = self._loop.time() - self._logged >= PROGRESS_SECONDS
+        if is_due and self.is_replaying and not self._receiving:  # consensus logs a transfer
             self._logged = self._loop.time()
             self._host.log_info(self._why_stuck() or self.progress())
 
@@ -207,6 +211,7 @@ class Readiness:
         self._holds_vote = status.get("vote_hold_ms", 0) > 0
         self._is_disk_full = status.get("is_disk_full", False)
         self._lacks_room = status.get("lacks_room", False)
+        self._receiving = status.get("receiving", "")
         self.report()
 
     def report(self) -> None:

@@ -34,6 +34,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
         "moves": info.get("moves", []),
         "machines": [_machine(one, info, history) for one in info.get("machines", ())],
         "migrations": info.get("migrations", ""),
+        "transfers": info.get("transfers", ""),
         "services": info.get("services", {}),
         "voters": len(info["voters"]),
         "log": {

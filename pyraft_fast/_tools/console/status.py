@@ -17,7 +17,7 @@ from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
-from pyraft_fast.errors import NoAuth, RaftException, WrongPass, printable
+from pyraft_fast.errors import Loading, NoAuth, RaftException, WrongPass, printable
 
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\
@@ -47,7 +47,9 @@ Info = dict[str, str]
 class Refusal(Info):
     """The empty answer of a member that is running, but does not let us in."""
 
-    why = ""
+    def __init__(self, problem: str) -> None:
+        super().__init__()
+        self.problem = problem
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
@@ -88,6 +90,7 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     groups = _groups(named, member) if info.get("cluster_enabled") == "1" else []
     status = summarize(info, str(member), groups)
     status["migrations"] = info.get("raft_migrations", "")
+    status["transfers"] = info.get("raft_transfers", "")
     # Each node has its own memory and disk, so only it can say whether it takes writes.
     own = [
         member["address"]
@@ -134,7 +137,7 @@ def _correct(
         fails_probe = own.get("raft_ready") == "0" or own.get("raft_machines_refused")
         member["state"] = "not ready" if fails_probe else member["state"]
     elif isinstance(own, Refusal):
-        status["problems"].append(f"{address} is running, but cannot be asked: {own.why}")
+        status["problems"].append(own.problem)
         status["health"] = status["health"].replace("healthy", "degraded")
     elif member["state"] != "down" and is_stale and is_given and not _is_in_reach(address):
         member["state"] = "down"
@@ -165,13 +168,14 @@ def _raft_infos(named: ParsedAddresses, addresses: list[str]) -> dict[str, Info]
     def ask_one(address: str) -> Info:
         try:
             return _parse(ask(named, parse_address(address), "INFO", "raft"))
+        except Loading as error:  # it does not know the users yet
+            return Refusal(str(error))
+        except (NoAuth, WrongPass) as error:
+            return Refusal(f"{address} is running, but cannot be asked: {error}")
         except RaftException as error:
-            is_tls = isinstance(error.__context__, SSLError)
-            if not (is_tls or isinstance(error, NoAuth | WrongPass)):
-                return {}
-            refusal = Refusal()
-            refusal.why = str(error.__context__ if is_tls else error)
-            return refusal
+            if isinstance(error.__context__, SSLError):
+                return Refusal(f"{address} is running, but cannot be asked: {error.__context__}")
+            return {}
 
     with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
         return dict(zip(addresses, pool.map(ask_one, addresses), strict=True))
@@ -339,8 +343,9 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     scope = " in this group" if status["groups"] else ""
     yield f"{status['health']}: {leader} in term {status['term']}, {keys}{scope}"
     yield from (f"  {printable(problem)}" for problem in status["problems"])
-    if status.get("migrations"):
-        yield f"  in progress: {printable(status['migrations'])}"
+    for work in ("migrations", "transfers"):
+        if status.get(work):
+            yield f"  in progress: {printable(status[work])}"
     members = [
         [member["id"], member["address"], "-" if member["state"] == "down" else member["role"],
          member["state"], member["lag"]]

@@ -12,7 +12,7 @@ from pyraft_fast._native._resp import encode_command
 from pyraft_fast._tools.data.connection_flags import explained, with_login
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.errors import NoAnswer, NoAuth, RaftException, ReplyError, WrongPass
+from pyraft_fast.errors import Loading, NoAnswer, NoAuth, RaftException, ReplyError, WrongPass
 
 DEV_PORTS: Final = "5010,5020,5030"  # any one of these nodes may have been killed
 ANSWER_SECONDS: Final = 4.0  # longer than a node waits for its cluster
@@ -45,7 +45,8 @@ def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool 
     if not isinstance(reply, ReplyError):
         return reply
     if not is_refused:
-        raise RaftException(f"{member} answers: {str(reply).removeprefix('ERR ')}")
+        kind = Loading if reply.code == Loading.code else RaftException
+        raise kind(f"{member} answers: {str(reply).removeprefix('ERR ')}")
     with explained():
         raise NoAuth(str(reply))
 

@@ -120,7 +120,7 @@ def test_a_snapshot_is_asked_for_before_there_is_no_room_for_it(
 def test_little_room_means_short_tails_and_one_snapshot(make: Make) -> None:
     world = make(100_000, 900, 100)
     world.check()
-    assert (world.keeper.tail_bytes, world.keeper.tail_bytes_max) == (64 * MIB, 1024 * MIB)
+    assert (world.keeper.tail_bytes, world.keeper.tail_bytes_max) == (64 * MIB, (1024 + 400) * MIB)
     assert (world.keeper.snapshots_kept, world.dropped) == (2, 0)
     world.free, world.wal.size_bytes = 100, 100 * MIB
     world.wal.last += 1

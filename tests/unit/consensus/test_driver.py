@@ -252,9 +252,9 @@ def test_a_link_that_fails_as_it_is_sent_to_has_a_turn_of_its_own(tmp_path: Path
     ("is_up", "lag", "fits", "fits_max", "kept"),
     [
         (False, 30, 100, 100, 5), (True, 3, 100, 100, 5), (True, 8, 100, 100, 8),
-        (True, 30, 100, 100, 10), (False, 30, 2, 4, 3), (True, 4, 2, 6, 4), (True, 30, 2, 6, 7),
+        (True, 30, 100, 100, 30), (False, 30, 2, 4, 3), (True, 4, 2, 6, 4), (True, 30, 2, 6, 7),
     ],
-    ids=["dead", "near", "behind", "too far", "long: dead", "long: behind", "long: too far"],
+    ids=["dead", "near", "behind", "far behind", "long: dead", "long: behind", "long: too far"],
 )  # fmt: skip
 def test_behind_a_snapshot_a_tail_of_the_log_is_kept_and_more_for_live_peers(
     tmp_path: Path,
@@ -266,7 +266,6 @@ def test_behind_a_snapshot_a_tail_of_the_log_is_kept_and_more_for_live_peers(
     kept: int,
 ) -> None:
     monkeypatch.setattr(driver, "TAIL_ENTRIES", 5)
-    monkeypatch.setattr(driver, "TAIL_ENTRIES_MAX", 10)
 
     async def main() -> None:
         bench = Bench(tmp_path, voters=1, membership=members(1, learners=1))

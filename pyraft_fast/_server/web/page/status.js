@@ -143,7 +143,9 @@ function memberRow(member) {
   );
 }
 
-function showMembers({ members, voters, node, log }) {
+function showMembers({ members, voters, node, log, transfers }) {
+  byId("transfers").hidden = !transfers;
+  byId("transfers").textContent = `In progress: ${transfers}`;
   const needed = Math.floor(voters / 2) + 1;
   const each = voters > 1 ? `${needed} of ${voters} make a majority` : "a cluster of one";
   const behind = log.behind > 1000 ? `, this node is ${count(log.behind)} entries behind` : "";

@@ -1,0 +1,112 @@
+"""The last phase of some runs: a member whose link is faster than the writes catches up.
+
+It comes back behind a slow link and needs a snapshot, which takes time to write, send and load.
+Meanwhile the writes go on, and the others keep taking snapshots.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import ExitStack
+from random import Random
+from typing import TYPE_CHECKING, Final
+from unittest import mock
+
+from pyraft_fast._consensus import disk_space
+from pyraft_fast._consensus.disk_space import TAIL_BYTES_MAX
+from pyraft_fast._consensus.transport.silence import SILENT_SECONDS
+from tests.sim import patches
+from tests.unit.raft.invariants import require
+
+if TYPE_CHECKING:
+    from tests.sim.machine import Machine
+    from tests.sim.run import Simulation
+
+BALLAST_KEYS: Final = 25  # one entry each, which is more than most runs keep behind a snapshot
+WRITE_SECONDS: Final = 0.1
+CATCH_UP_SECONDS: Final = 60.0
+SENDING: Final = "sending the snapshot"
+
+
+class Distance:
+    """Plays that phase on a healthy cluster."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self.simulation, self.world = simulation, simulation.world
+        self.random = Random(f"{simulation.seed} distance")
+        self._is_over = False
+
+    def play(self) -> None:
+        simulation, leader = self.simulation, self.simulation.leader()
+        if leader is None or len(leader.raft.membership.voters) < 3:
+            return
+        far = self.random.choice([one for one in simulation.members() if one is not leader])
+        near = [one for one in simulation.members() if one is not far]
+        simulation.log_event("", "%s moves far away", far.nid)
+        self._leave_behind(far, near)
+        self._slow_down(far, near)
+        with ExitStack() as stack:
+            stack.enter_context(mock.patch.object(disk_space, "TAIL_BYTES_MAX", TAIL_BYTES_MAX))
+            for replacement in patches.slow_loads(0.005):
+                stack.enter_context(mock.patch.object(*replacement))
+            simulation.connections.spawn(self._keep_busy(near))
+            self._bring_back(far, near)
+        far.is_held, self._is_over = False, True
+        simulation.nemesis.heal()
+        simulation.finish_again()
+
+    def _leave_behind(self, far: Machine, near: list[Machine]) -> None:
+        far.is_held = True
+        far.kill()
+        send = self.simulation.progress.send
+        for number in range(BALLAST_KEYS):
+            written = send(near[0], "set", f"ballast{number}", "b" * 1500)
+            self.world.run(self.world.now + 3, written.done)
+        for machine in near:
+            self.world.run(self.world.now + 3, send(machine, "save").done)
+
+    def _slow_down(self, far: Machine, near: list[Machine]) -> None:
+        network = self.simulation.network
+        delay, speed = self.random.uniform(0.002, 0.01), self.random.uniform(20_000, 60_000)
+        for machine in near:
+            for ends in ((far.host_ip, machine.host_ip), (machine.host_ip, far.host_ip)):
+                way = network.way(*ends)
+                way.delay, way.speed = delay, speed
+        self.simulation.shape.snapshot_seconds = 0.4
+
+    async def _keep_busy(self, near: list[Machine]) -> None:
+        while not self._is_over:
+            self.simulation.progress.send(self.random.choice(near), "incr", "beats")
+            self.simulation.progress.send(self.random.choice(near), "bgsave")
+            await asyncio.sleep(WRITE_SECONDS)
+
+    def _bring_back(self, far: Machine, near: list[Machine]) -> None:
+        simulation, world = self.simulation, self.world
+
+        def count_transfers() -> int:
+            return sum(machine.log.count(SENDING) for machine in near)
+
+        def has_caught_up() -> bool:
+            return far.service is not None and not far.service.readiness.why_not()
+
+        before, elections = count_transfers(), simulation.checks.elections
+        far.service = None
+        far.start()
+        world.run(world.now + self.random.uniform(0.1, 1.0))
+        is_stuck = self.random.random() < 0.2
+        if is_stuck:
+            simulation.network.swallow(*self.random.sample([far.host_ip, near[0].host_ip], 2))
+            is_replaced = world.run(world.now + 2 * SILENT_SECONDS, self._has_no_dead_connection)
+            require(is_replaced, "a connection that carries nothing is replaced")
+        require(
+            world.run(world.now + CATCH_UP_SECONDS, has_caught_up),
+            "a member whose link is faster than the writes catches up", far.nid,
+        )  # fmt: skip
+        transfers = count_transfers() - before
+        allowed = 1 + is_stuck + simulation.checks.elections - elections
+        require(transfers <= allowed, "a snapshot crosses a link once", transfers)
+        if transfers:
+            simulation.count("snapshot over a slow link")
+
+    def _has_no_dead_connection(self) -> bool:
+        return not any(stream.is_swallowed for stream in self.simulation.network.streams)

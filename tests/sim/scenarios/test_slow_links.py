@@ -1,0 +1,97 @@
+"""Links that are slow or dead: what the nodes keep, say and do about them."""
+
+from __future__ import annotations
+
+import re
+from itertools import permutations
+
+import pytest
+
+from pyraft_fast import Machine, write
+from pyraft_fast._consensus import disk_space
+from pyraft_fast._consensus.transport import snapshots
+from pyraft_fast._consensus.transport.silence import SILENT_SECONDS
+from pyraft_fast._limits import ANSWER_SECONDS_MAX
+from tests.sim.cluster import Cluster
+
+SPEED = 25_000  # bytes per second
+
+
+class Visits(Machine):
+    total: int = 0
+
+    @write
+    def count(self) -> int:
+        self.total += 1
+        return self.total
+
+
+def slow_down(cluster, far):
+    for other in cluster.others(far):
+        for ends in permutations([far.host_ip, other.host_ip]):
+            cluster.simulation.network.way(*ends).speed = SPEED
+
+
+@pytest.fixture
+def joining():
+    """A second node is ten seconds away from having the first one's snapshot."""
+    with Cluster(1, tail_entries=0) as cluster, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(snapshots, "SNAPSHOT_CHUNK_BYTES", 4096)
+        client = cluster.client()
+        client.call("set", "ballast", "b" * 10 * SPEED)
+        client.call("save")
+        slow_down(cluster, cluster.add())
+        cluster.run_until(lambda: "sending the snapshot" in cluster.nodes[0].log)
+        yield cluster
+
+
+def test_a_transfer_shows_its_progress_and_outlasts_newer_snapshots(joining):
+    (old, new), client = joining.nodes, joining.client()
+    for _ in range(6):
+        client.call("incr", "n")
+        client.call("save")
+        joining.run(1)
+    progress = r"node \d: [3-6]\d % of 25\d kB, [4-8] s left"
+    refusal = joining.client(new).send("get", "n").error
+    for text in (old.log, new.log, old.info["transfers"], new.info["unready"], refusal):
+        assert re.search(progress, text), text
+    joining.wait_ready()
+    assert old.log.count("sending the snapshot") == 1
+    joining.run_until(lambda: old.info["transfers"] == new.info["transfers"] == "")
+
+
+def test_a_transfer_whose_log_is_gone_ends_at_once_with_a_warning(joining):
+    old, client = joining.nodes[0], joining.client()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(disk_space.DiskSpace, "tail_bytes_max", 0)
+        for _ in range(4):
+            client.call("set", "ballast", "b" * 40_000)
+        client.call("save")
+        joining.run_until(lambda: "The link must be faster than the writes" in old.log, 0.1)
+    joining.wait_ready()
+
+
+@pytest.mark.parametrize("ends", [(0, 1), (1, 0), (1, 2)], ids=["down", "up", "across"])
+def test_a_dead_connection_is_replaced_once(cluster, ends):
+    nodes = [cluster.leader(), *cluster.followers()]
+    sender, receiver = nodes[ends[0]], nodes[ends[1]]
+    cluster.simulation.network.swallow(sender.host_ip, receiver.host_ip)
+    cluster.run(SILENT_SECONDS + 3)
+    assert sum(node.log.count(" closed: ") for node in nodes) == 2
+    cluster.kill(*cluster.others(sender, receiver))
+    assert cluster.client().call("incr", "n") == 1
+
+
+def test_an_observer_behind_a_full_link_waits_and_leaves_the_leader_alone():
+    with Cluster(machines=[Visits], election_ms=(1500, 2000)) as cluster:
+        far = cluster.add(observer=True)
+        cluster.wait_ready()
+        term, client = cluster.leader().info["term"], cluster.client()
+        slow_down(cluster, far)
+        for _ in range(5):
+            client.call("set", "ballast", "b" * SPEED)
+        reply = cluster.client(far).send("visits.count")
+        assert reply.result() == 1
+        assert reply.seconds > ANSWER_SECONDS_MAX
+        cluster.run(1)
+        assert cluster.leader().info["term"] == term
