@@ -5,7 +5,8 @@ from __future__ import annotations
 from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, ItemsCodec, RecordCodec, Scalar
-from pyraft_fast.machines._values.rare_codecs import Foreign, PydanticCodec
+from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.model_codecs import PydanticCodec
 
 BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
 SPELLED = {kinds.DateTimeType, kinds.DecimalType, kinds.FloatType}

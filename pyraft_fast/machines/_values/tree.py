@@ -27,16 +27,9 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.constraints import Check
-from pyraft_fast.machines._values.rare_codecs import (
-    Counts,
-    DefaultMap,
-    Deque,
-    Foreign,
-    Model,
-    ModelChoice,
-    PydanticCodec,
-    Tagged,
-)
+from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.model_codecs import Model, ModelChoice, PydanticCodec
+from pyraft_fast.machines._values.rare_codecs import Counts, DefaultMap, Deque, Tagged
 from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS, underlying
 
 

@@ -1,7 +1,7 @@
 cimport cython
 
 from pyraft_fast._native._keyspace cimport storable
-from pyraft_fast.machines._values.codecs cimport Codec
+from pyraft_fast.machines._values.codecs.base cimport Codec
 from pyraft_fast.machines._values.purpose cimport Purpose
 
 cdef object decode, encode, Unshared

@@ -22,7 +22,8 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._values.rare_codecs import Deque, Foreign
+from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.rare_codecs import Deque
 from pyraft_fast.machines._values.value_type import ValueType
 
 Type = dict[str, Any]

@@ -1,0 +1,55 @@
+"""A `Codec` is a tree that follows a type, with one class for each kind of type.
+
+It has two passes. `lower` checks a value and turns it into data that msgspec encodes faithfully.
+`lift` turns decoded data back, fills in defaults, and notes what the data lack or have in excess.
+The state, arguments and answers differ only in the `Purpose` of the pass.
+
+The layout is msgspec's own wherever it has one. `tree` builds codecs, and `rare_codecs` has the
+kinds that need not be compiled.
+"""
+
+from pyraft_fast.machines._values.codecs.base import Checked, Codec
+from pyraft_fast.machines._values.codecs.choice import Choice
+from pyraft_fast.machines._values.codecs.containers import (
+    ItemsCodec,
+    MapCodec,
+    TupleCodec,
+    escape_null,
+    mistakes_none,
+    unescape_null,
+)
+from pyraft_fast.machines._values.codecs.record import GIVEN, TAG, RecordCodec
+from pyraft_fast.machines._values.codecs.scalars import Anything, Scalar
+from pyraft_fast.machines._values.purpose import (
+    ANSWER,
+    CALL,
+    CONVERTED_CALL,
+    ENCODE,
+    STORE,
+    STORE_LIMITED,
+    Purpose,
+)
+
+__all__ = [
+    "ANSWER",
+    "CALL",
+    "CONVERTED_CALL",
+    "ENCODE",
+    "GIVEN",
+    "STORE",
+    "STORE_LIMITED",
+    "TAG",
+    "Anything",
+    "Checked",
+    "Choice",
+    "Codec",
+    "ItemsCodec",
+    "MapCodec",
+    "Purpose",
+    "RecordCodec",
+    "Scalar",
+    "TupleCodec",
+    "escape_null",
+    "mistakes_none",
+    "unescape_null",
+]

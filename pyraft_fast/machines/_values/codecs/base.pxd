@@ -1,0 +1,21 @@
+cimport cython
+
+from pyraft_fast.machines._values.purpose cimport Purpose
+
+
+cdef class Codec:
+    cdef public object bare
+    cdef public bint is_mutable, is_foreign
+
+    cpdef lower(self, value, Purpose purpose)
+    cpdef lift(self, data, Purpose purpose)
+    cpdef bint fits(self, value) except -1
+
+
+@cython.final
+cdef class Checked(Codec):
+    cdef readonly Codec inner
+    cdef readonly object check
+
+
+cpdef shaped_like(value, list items)

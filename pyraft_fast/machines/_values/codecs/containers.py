@@ -1,0 +1,231 @@
+# cython: binding=False, wraparound=False
+"""The codecs of lists, sets, tuples and dicts."""
+
+from __future__ import annotations
+
+import re
+from collections import abc, deque
+from typing import Any, Final
+
+from msgspec import ValidationError
+from msgspec import inspect as kinds
+
+from pyraft_fast.machines._values.codecs.base import (
+    LISTED,
+    SEQUENCES,
+    Codec,
+    inside,
+    shaped_like,
+    unexpected,
+)
+from pyraft_fast.machines._values.codecs.scalars import Scalar
+from pyraft_fast.machines._values.plain import (
+    decode,
+    encode,
+    from_json,
+    to_json,
+)
+from pyraft_fast.machines._values.purpose import (
+    CALL,
+    ENCODE,
+    RETURN,
+    Purpose,
+)
+
+MERGED: Final = "differ only in a field that this release lacks or does not compare"
+# Where None is the key "null", these strings get one more backslash.
+NULL_LIKE: Final = re.compile(r"\\*null")
+
+
+class ItemsCodec(Codec):
+    """A list, a set, or a tuple of any length."""
+
+    def __init__(self, cls: Any, item: Codec) -> None:
+        Codec.__init__(self)
+        self.cls, self.item, self._item = cls, item.bare, item
+        self.is_mutable = cls in (list, set, deque)
+
+    def children(self) -> abc.Iterable[Codec]:
+        return (self.item,)
+
+    def elements(self, data: Any) -> Any:
+        """The part of decoded data that stands for the items."""
+        return data
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if type(value) is not list and not isinstance(value, (*LISTED, deque)):
+            return self.lower_other(value, purpose)
+        items: list[Any] = []
+        try:
+            for item in value:
+                items.append(self._item.lower(item, purpose))
+        except ValidationError as error:
+            raise inside(error, f"[{len(items)}]") from None
+        return shaped_like(value, items)
+
+    def fits(self, value: Any) -> bool:
+        if type(value) is not self.cls or self.is_foreign:
+            return False
+        for item in value:  # noqa: SIM110  # a generator is slow when compiled
+            if not self._item.fits(item):
+                return False
+        return True
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if type(data) is not list and not isinstance(data, SEQUENCES):
+            raise unexpected("array", data)
+        items: list[Any] = []
+        try:
+            for item in data:
+                items.append(self._item.lift(item, purpose))
+        except ValidationError as error:
+            raise inside(error, f"[{len(items)}]") from None
+        made = items if self.cls is list else self.cls(items)
+        if len(made) < len(items) and purpose.is_stored and not isinstance(self.item, Scalar):
+            is_merged = len({*map(encode, data)}) > len(made) and not purpose.is_strict
+            if is_merged or purpose.has_unknown:
+                raise ValidationError(f"elements of a set {MERGED}")
+        return made
+
+
+class TupleCodec(Codec):
+    """A tuple with a type for each position."""
+
+    def __init__(self, items: list[Codec]) -> None:
+        Codec.__init__(self)
+        self.items, self._items = [item.bare for item in items], items
+
+    def children(self) -> abc.Iterable[Codec]:
+        return self.items
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if not isinstance(value, (tuple, list)) or len(value) != len(self._items):
+            return self.lower_other(value, purpose)
+        return self._each(value, purpose, True)
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if not isinstance(data, (tuple, list)):
+            raise unexpected("array", data)
+        if len(data) != len(self._items):
+            raise ValidationError(f"Expected `array` of length {len(self._items)}")
+        return self._each(data, purpose, False)
+
+    def fits(self, value: Any) -> bool:
+        if type(value) is not tuple or len(value) != len(self._items):
+            return False
+        for at, codec in enumerate(self._items):  # noqa: SIM110
+            if not codec.fits(value[at]):
+                return False
+        return True
+
+    def _each(self, parts: Any, purpose: Purpose, lowers: bool) -> Any:
+        items: list[Any] = []
+        try:
+            for codec in self._items:
+                part = parts[len(items)]
+                items.append(codec.lower(part, purpose) if lowers else codec.lift(part, purpose))
+        except ValidationError as error:
+            raise inside(error, f"[{len(items)}]") from None
+        return tuple(items)
+
+
+class MapCodec(Codec):
+    """A dict. Keys that are records or sets become JSON text."""
+
+    def __init__(self, key: Codec, item: Codec) -> None:
+        Codec.__init__(self)
+        self.key, self.item, self._key, self._item = key.bare, item.bare, key, item
+        self.is_mutable = True
+        self._has_parts = not isinstance(self.key, Scalar)
+        self._escapes_null = mistakes_none(self.key)
+
+    def children(self) -> abc.Iterable[Codec]:
+        return self.key, self.item
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if type(value) is not dict and not isinstance(value, abc.Mapping):
+            return self.lower_other(value, purpose)
+        data, may_merge = {}, False
+        try:
+            for key, item in value.items():
+                data[self._lower_key(key, purpose)] = self._item.lower(item, purpose)
+                may_merge = may_merge or (purpose.is_strict and not self._key.fits(key))
+        except ValidationError as error:
+            raise inside(error, "[...]") from None
+        if may_merge:
+            self.check_keys(value, purpose)
+        return data
+
+    def check_keys(self, value: Any, purpose: Purpose) -> None:
+        """Raise TypeError for keys that would come back as one, such as a date and its text."""
+        seen: dict[Any, Any] = {}
+        for key in value:
+            (stored,) = decode(encode({self._lower_key(key, purpose): None}))
+            if (other := seen.setdefault(self._lift_key(stored, ENCODE), key)) is not key:
+                raise TypeError(f"the keys {other!r:.100} and {key!r:.100} would come back as one")
+
+    def fits(self, value: Any) -> bool:
+        if type(value) is not dict or self.is_foreign or self._has_parts:
+            return False
+        for key, item in value.items():  # noqa: SIM110
+            if not (self._key.fits(key) and self._item.fits(item)):
+                return False
+        return True
+
+    def _lower_key(self, key: Any, purpose: Purpose) -> Any:
+        data = self._key.lower(key, RETURN if purpose.is_local and self._has_parts else purpose)
+        if self._escapes_null and purpose.is_call:
+            return escape_null(data)
+        if type(data) is str:
+            return data
+        try:
+            hash(data)
+        except TypeError:
+            return to_json(data)
+        if purpose.is_call and (data is None or isinstance(data, (float, bool, tuple))):
+            # The log has no such keys. As text, 1.5 would change if the type is `float | str`.
+            text = repr(data) if isinstance(data, float) else to_json(data)
+            try:
+                return text if self._lift_key(text, CALL) == key else data
+            except ValidationError:
+                return data
+        return data
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if not isinstance(data, dict):
+            raise unexpected("object", data)
+        made = {}
+        try:
+            for key, item in data.items():
+                made[self._lift_key(key, purpose)] = self._item.lift(item, purpose)
+        except ValidationError as error:
+            raise inside(error, "[...]") from None
+        if self._has_parts and len(made) < len(data) and purpose.is_stored:
+            raise ValidationError(f"keys of a dict {MERGED}")
+        return made
+
+    def _lift_key(self, key: Any, purpose: Purpose) -> Any:
+        if type(key) is str and self._has_parts and key.startswith(("[", "{")):
+            is_data = purpose.is_stored or purpose.is_answer  # but JSON has other forms of leaves
+            return self._key.lift(from_json(key), CALL if is_data else purpose)
+        if type(key) is str and self._escapes_null and purpose.is_call:
+            key = unescape_null(key)
+        return self._key.lift(key, purpose)
+
+
+def mistakes_none(codec: Codec) -> bool:
+    """Whether a type has None and texts, so that the name "null" could stand for either."""
+    is_optional = isinstance(codec, Scalar) and codec.allows(kinds.NoneType)
+    return is_optional and codec.bare.allows(kinds.StrType, kinds.CustomType)
+
+
+def escape_null(data: Any) -> Any:
+    """Give None the name "null", and the text "null" another."""
+    if data is None:
+        return "null"
+    return "\\" + data if type(data) is str and NULL_LIKE.fullmatch(data) else data
+
+
+def unescape_null(name: str) -> str | None:
+    """The opposite of `escape_null`."""
+    return None if name == "null" else name[1:] if NULL_LIKE.fullmatch(name) else name

@@ -1,0 +1,37 @@
+cimport cython
+
+from pyraft_fast._native._records cimport values_in_order
+from pyraft_fast.machines._values.codecs.base cimport Codec
+from pyraft_fast.machines._values.purpose cimport Purpose
+
+cdef object UNSET
+
+
+@cython.final
+cdef class Slot:
+    cdef readonly object field
+    cdef readonly Codec codec
+    cdef readonly str name, stored_name, shown_name
+
+
+cdef class RecordCodec(Codec):
+    cdef readonly object cls, fields
+    cdef public dict tag
+    cdef public bint is_array, is_recursive, shows_itself, has_extras
+    cdef public object post_init
+    cdef object _rebuild, _class
+    cdef bint _is_model, _is_open, _is_renamed, _takes_any_field
+    cdef set _known
+    cdef list _slots
+    cdef readonly dict stored_names
+    cdef dict _blank
+    cdef tuple _names, checks
+
+    @cython.locals(slot=Slot, at=Py_ssize_t, items=list, data=dict, is_short=bint)
+    cdef _lower_fields(self, value, Purpose purpose)
+    @cython.locals(slot=Slot, at=Py_ssize_t, items=list)
+    cpdef bint fits(self, value) except -1
+    @cython.locals(slot=Slot, given=dict, items=list)
+    cdef list _items_of(self, value)
+    @cython.locals(slot=Slot, at=Py_ssize_t, items=list, given=dict, fields=dict, known=Py_ssize_t)
+    cdef dict _lift_fields(self, data, Purpose purpose)
