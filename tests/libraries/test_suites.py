@@ -34,7 +34,7 @@ def outcomes(suite, port, folder):
         **os.environ,
         "PORT": str(port),
         "PATH": os.pathsep.join([os.path.dirname(PYTHON), os.environ["PATH"]]),
-        "PYTHONPATH": str(HERE / "redirect"),
+        "PYTHONPATH": os.pathsep.join([str(HERE / "redirect"), str(INSTALLED / "redis-7")]),
         "RUN_SLOW_TESTS_TOO": "1",
     }
     command = [PYTHON, "-m", "pytest", "-o", "addopts=", "-k", selection, f"--junitxml={report}"]

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
+from pyraft_fast._commands.state.rules import NAMED_TIMERS
 from pyraft_fast._consensus.transport.identity import Hello, Identity, judge_hello, read_hello
 from pyraft_fast._ipc.pipe import RoleStatus, Uncomputed
 from pyraft_fast._native._entry import Batch
@@ -83,7 +84,7 @@ def test_a_follower_asks_again_for_a_level_that_it_asked_for_in_an_outage(
         node.in_loop(lambda: node.consensus().events.role(following._replace(serving=False)))
         assert client.ask("RAFT.TIMER RELEASE").startswith("-CLUSTERDOWN")
         node.in_loop(lambda: node.consensus().events.role(following))
-        eventually(lambda: node.store.level == LEVEL)
+        eventually(lambda: node.store.level == NAMED_TIMERS)
 
 
 def test_a_node_of_an_older_release_gets_no_link() -> None:
