@@ -34,6 +34,7 @@ class Jobs:
     def worker(self, is_busy):
         """Run a worker. After the block, that same process must still take jobs."""
         self.add("first", BUSY_JOBS if is_busy else 1)
+        self._options["env"]["IS_BUSY"] = "yes" if is_busy else ""
         with self._output.open("w") as output:
             process = subprocess.Popen(
                 self._command, stdout=output, stderr=output, start_new_session=True, **self._options

@@ -44,12 +44,12 @@ class Distance:
         near = [one for one in simulation.members() if one is not far]
         simulation.log_event("", "%s moves far away", far.nid)
         self._leave_behind(far, near)
+        simulation.connections.spawn(self._keep_busy(near))
         self._slow_down(far, near)
         with ExitStack() as stack:
             stack.enter_context(mock.patch.object(disk_space, "TAIL_BYTES_MAX", TAIL_BYTES_MAX))
             for replacement in patches.slow_loads(0.005):
                 stack.enter_context(mock.patch.object(*replacement))
-            simulation.connections.spawn(self._keep_busy(near))
             self._bring_back(far, near)
         far.is_held, self._is_over = False, True
         simulation.nemesis.heal()
@@ -67,7 +67,13 @@ class Distance:
 
     def _slow_down(self, far: Machine, near: list[Machine]) -> None:
         network = self.simulation.network
-        delay, speed = self.random.uniform(0.002, 0.01), self.random.uniform(20_000, 60_000)
+        for way in network.ways.values():
+            way.sent_bytes = 0
+        self.world.run(self.world.now + 1)
+        needed = max(way.sent_bytes for way in network.ways.values())  # per second
+        speed = max(20_000, needed * self.random.uniform(2, 4))
+        has_window = self.simulation.shape.inflight >= 64  # else a round trip may carry one entry
+        delay = self.random.uniform(0.002, 0.01) if has_window else 0.001
         for machine in near:
             for ends in ((far.host_ip, machine.host_ip), (machine.host_ip, far.host_ip)):
                 way = network.way(*ends)
@@ -101,6 +107,7 @@ class Distance:
         require(
             world.run(world.now + CATCH_UP_SECONDS, has_caught_up),
             "a member whose link is faster than the writes catches up", far.nid,
+            far.service and far.service.readiness.why_not(),
         )  # fmt: skip
         transfers = count_transfers() - before
         allowed = 1 + is_stuck + simulation.checks.elections - elections

@@ -35,6 +35,7 @@ class Way:
     delay: float = 0.001
     jitter: float = 0.001
     speed: float = 0.0  # bytes per second; 0: unlimited
+    sent_bytes: int = 0
 
 
 class Stream:
@@ -201,6 +202,7 @@ class Network:
             stream.is_breaking = True
             self.break_stream(stream, self.random.uniform(0.001, 1.0))
         way = self.way(stream.host, other.host)
+        way.sent_bytes += len(data)
         message = len(data) > TYPE_AT and data[TYPE_AT] == MESSAGE
         rng = self.random
         is_waiting = bool(stream.queue or stream.is_moving or (way.speed and stream.held))
