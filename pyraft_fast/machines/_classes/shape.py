@@ -142,13 +142,24 @@ class Method(NamedTuple):
 
         return call if keywords else function
 
-    def words(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> list[Any]:
-        """A call from Python as the words of a command. Raises TypeError as the method would."""
+    def words(
+        self, args: tuple[Any, ...], kwargs: Mapping[str, Any], is_stored: bool = False
+    ) -> list[Any]:
+        """A call from Python as the words of a command. Raises TypeError as the method would.
+
+        The words end with the last argument that is given, since an older node may lack the later
+        parameters. A timer's words (`is_stored`) keep the defaults that follow a keyword.
+        """
         if kwargs or self.keywords or not self.least <= len(args) <= (self.most or len(args)):
             bound = self.signature.bind(*args, **kwargs)
+            args = bound.args
             if bound.kwargs:  # an earlier parameter was left out, or some are keyword-only
+                names = list(self.signature.parameters)
+                last_given = max(map(names.index, bound.kwargs))
                 bound.apply_defaults()
-            args = (*bound.args, *bound.kwargs.values())
+                args = (*bound.args, *bound.kwargs.values())
+                if not is_stored:
+                    args = args[: last_given + 1]
         forms = [parameter.form for parameter in self.parameters]
         if self.more is not None:
             forms += [self.more.form] * (len(args) - len(forms))

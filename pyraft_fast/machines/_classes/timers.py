@@ -28,10 +28,11 @@ from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._values.codecs import CONVERTED_CALL, STORE
 from pyraft_fast.machines._values.plain import decode, encode, plain
-from pyraft_fast.machines._values.unknown_fields import Record, UnknownFields, records_in
+from pyraft_fast.machines._values.purpose import CONVERTED_CALL, STORE
+from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType
+from pyraft_fast.machines._values.walk import Record, records_in
 
 if TYPE_CHECKING:
     import typing_extensions
@@ -173,7 +174,7 @@ class TimerTable(StoredDict):
 
         def set_timer(*args: Any, **kwargs: Any) -> None:
             method, transaction = self._writes[command], self.transaction
-            words = method.words(args, kwargs)[1:]
+            words = method.words(args, kwargs, is_stored=True)[1:]
             self._arguments(command, words)  # a mistake shows now, and not when the timer is due
             if transaction.has_unknown:
                 given = method.signature.bind(*args, **kwargs)

@@ -19,15 +19,8 @@ from msgspec import inspect as kinds
 from pyraft_fast._native._index import comparable, fields_key, follow, prefixes, sort_key
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._indexes.properties import property_type
-from pyraft_fast.machines._values.codecs import (
-    ANSWER,
-    Choice,
-    Codec,
-    ItemsCodec,
-    Purpose,
-    RecordCodec,
-    Scalar,
-)
+from pyraft_fast.machines._values.codecs import Choice, Codec, ItemsCodec, RecordCodec, Scalar
+from pyraft_fast.machines._values.purpose import ANSWER, Purpose
 from pyraft_fast.machines._values.rare_codecs import Foreign
 from pyraft_fast.machines._values.value_type import ValueType
 

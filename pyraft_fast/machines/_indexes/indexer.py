@@ -19,8 +19,9 @@ from pyraft_fast.machines._indexes.entries import TOP, Gap, Layout, projection
 from pyraft_fast.machines._indexes.properties import evaluated
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import View
-from pyraft_fast.machines._values.codecs import Codec, Purpose, RecordCodec
+from pyraft_fast.machines._values.codecs import Codec, RecordCodec
 from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.purpose import Purpose
 from pyraft_fast.machines._values.value_type import noting
 
 logger = get_logger(__name__)

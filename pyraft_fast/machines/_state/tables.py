@@ -26,13 +26,13 @@ from pyraft_fast.machines._state.transaction import (
     TooManyItems,
 )
 from pyraft_fast.machines._state.views import Spellings
-from pyraft_fast.machines._values.codecs import STORE_LIMITED
 from pyraft_fast.machines._values.dict_views import (
     TableItems,
     TableKeys,
     TableValues,
     skipping_removed,
 )
+from pyraft_fast.machines._values.purpose import STORE_LIMITED
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.machines._values.value_type import ValueType
 

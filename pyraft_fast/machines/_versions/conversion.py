@@ -20,10 +20,10 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import FieldMigration
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import SPARE
-from pyraft_fast.machines._values.codecs import ENCODE
 from pyraft_fast.machines._values.leaves import members_of
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.value_type import ValueType, noting
 
 

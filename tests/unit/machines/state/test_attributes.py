@@ -135,6 +135,17 @@ def test_keyword_only_parameters_follow_the_others_in_a_command() -> None:
         cluster[Library].add("b", "the", 9)
 
 
+def test_a_call_sends_no_defaults_after_its_last_argument() -> None:
+    def claim(self: Any, lease: int = 60, wait: int = 0, newer: int = 1, *, last: int = 2) -> int:
+        return lease + wait + newer + last
+
+    kind = machine({}, {"claim": write(claim)})
+    method = shape_of(kind).methods["claim"]
+    assert method.words((), {"wait": 5}) == ["m.claim", 60, 5]
+    assert method.words((), {"last": 5}) == ["m.claim", 60, 0, 1, 5]
+    assert Bench(kind).command(*method.words((), {"wait": 5})) == 68
+
+
 class Careful(Machine):
     jobs: dict[str, int]
 
