@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import random
+import re
 import subprocess
 import sys
 
@@ -29,7 +30,7 @@ for declarations, kind, value, key_kind, key in json.load(sys.stdin):
     exec(declarations)
     form, keys, value = Form(eval(kind), "value"), Form(eval(key_kind), "key"), eval(value)
     try:
-        stored = form.completed(form.keep(value))
+        stored = form.completed(getattr(form, "keep_legacy", form.keep)(value))
     except ValueError:
         print("refused")
         continue
@@ -42,6 +43,7 @@ for declarations, kind, value, key_kind, key in json.load(sys.stdin):
 # Release 0.5 loses data in these: see the changelog.
 REPAIRED = ("'null'", "inf")
 FOLDED = "30, fold=1)"  # a time without a zone
+OFFSET = re.compile(r"[+-]\d\d:\d\d(?=\[)")  # before the name of a zone; older releases ignore it
 
 
 def case(seed: int) -> list[str]:
@@ -69,7 +71,7 @@ def converted(cases: list[list[str]], environment: dict[str, str]) -> list[str]:
         env=os.environ | environment | {"PYTHONHASHSEED": "1"}, cwd="/", check=False,
     )  # fmt: skip
     assert not done.returncode, (cases[len(done.stdout.splitlines())], done.stderr[-1000:])
-    return done.stdout.splitlines()
+    return OFFSET.sub("", done.stdout).splitlines()
 
 
 def test_values_are_converted_as_in_the_previous_release() -> None:

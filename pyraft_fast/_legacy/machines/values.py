@@ -15,12 +15,15 @@ from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import MapCodec, Scalar
-from pyraft_fast.machines._values.purpose import ANSWER, ENCODE, STORE, Purpose
+from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_ENCODE, LEGACY_STORE, Purpose
 from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType, too_large
 
 SHARED: Final = "root", "codec", "kind", "title", "declared", "traits", "classes", "is_simple"
-UNFOLDED: Final = Purpose("stored", "zones", "no folds")
-LIMITED: Final = Purpose("stored", "zones", "limits")
+UNFOLDED: Final = Purpose("stored", "zones", "no folds", "legacy")
+LIMITED: Final = Purpose("stored", "zones", "limits", "legacy")
+ANSWER: Final = Purpose("answer", "legacy")
+ARGUMENT: Final = Purpose("call", "argument", "legacy")
+TEXT: Final = Purpose("call", "argument", "text", "legacy")
 
 
 @lru_cache(maxsize=1024)
@@ -71,8 +74,10 @@ class Level4ValueType(ValueType):
         return self._is_unusual or (self._has_hooks and is_typed)
 
     def read(self, word: Any, is_typed: bool = False) -> Any:
-        if self.is_simple or self._is_lifted(is_typed) or self.is_prepared(word):
+        if self.is_simple:
             return ValueType.read(self, word, is_typed)
+        if self._is_lifted(is_typed) or self.is_prepared(word):
+            return self.parse(word, ARGUMENT if is_typed else TEXT)
         if self.traits.has_parts and type(word) is str and word[:1] in ("{", "["):
             return msgspec.json.decode(word, type=self.kind, strict=False)
         return msgspec.convert(word, self.kind, strict=False)
@@ -86,7 +91,7 @@ class Level4ValueType(ValueType):
     def keep(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
         if self.is_simple:
             value = value if type(value) is self.kind else msgspec.convert(value, self.kind)
-            return ValueType.keep(self, value, before, has_limits)
+            return ValueType.keep_legacy(self, value, before, has_limits)
         traits = self.traits
         lowers = self._is_unusual or self._has_hooks or traits.has_sets or traits.has_zones
         stored = plain.encode(self.root.lower(value, UNFOLDED) if lowers else value)
@@ -98,10 +103,13 @@ class Level4ValueType(ValueType):
             self._verify(stored)
         elif not _equal(self._decode(stored), value):  # a subclass, a NaN, or a set in a list
             stored = plain.encode(self.root.lower(value, UNFOLDED))
-        stored = self.completed(stored) if has_limits else stored
+        stored = self.completed(stored, LEGACY_ENCODE) if has_limits else stored
         if has_limits and stored != before:
             self.root.lower(value, LIMITED)
         return stored
+
+    def keep_legacy(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
+        return self.keep(value, before, has_limits)
 
     def fetch(self, stored: Any, purpose: Purpose = ENCODE) -> Any:
         """msgspec leaves a missing field to the class, so that it stays missing."""
@@ -119,7 +127,7 @@ class Level4ValueType(ValueType):
             except msgspec.ValidationError as error:
                 if "RFC3339" not in str(error):  # as for a named time zone
                     raise
-        self.root.lift(plain.decode(stored), STORE)
+        self.root.lift(plain.decode(stored), LEGACY_STORE)
 
 
 def _equal(one: Any, other: Any) -> bool:

@@ -1,14 +1,10 @@
 """Checks values against what their annotations say in `Annotated`.
 
-The limits of `msgspec.Meta`, annotated-types and pydantic's `Field` have the same attribute names,
-so one set of rules serves them all. Metadata that none of them defines are ignored.
+Metadata that none of msgspec, annotated-types and pydantic defines are ignored.
 """
 
 from __future__ import annotations
 
-import math
-import operator
-import re
 import types
 import typing
 from collections import abc
@@ -19,60 +15,59 @@ from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin
 from msgspec import UNSET, ValidationError
 
 from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.limits import RULES, Limit
 from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS, underlying
 
 Check: TypeAlias = Callable[[Any], Any]  # returns the value, or raises ValidationError
 LIBRARIES: Final = ("msgspec", "annotated_types", "pydantic")
 
 
-def _is_multiple(value: Any, step: Any) -> bool:
-    if isinstance(value, float) or isinstance(step, float):  # 0.3 is a multiple of 0.1
-        times = float(value) / float(step)
-        return math.isfinite(times) and math.isclose(times, round(times))
-    return not value % step
-
-
-def _matches(value: Any, pattern: Any) -> bool:
-    try:
-        return re.search(pattern, value) is not None
-    except re.error:  # only pydantic's own engine knows it
-        return True
-
-
-RULES: Final[dict[str, tuple[Callable[[Any, Any], Any], str]]] = {
-    "gt": (operator.gt, "a value > {}"),
-    "ge": (operator.ge, "a value >= {}"),
-    "lt": (operator.lt, "a value < {}"),
-    "le": (operator.le, "a value <= {}"),
-    "multiple_of": (_is_multiple, "a multiple of {}"),
-    "min_length": (lambda value, limit: len(value) >= limit, "a length >= {}"),
-    "max_length": (lambda value, limit: len(value) <= limit, "a length <= {}"),
-    "pattern": (_matches, "a match of {!r}"),
-    "tz": (lambda value, tz: (value.tzinfo is not None) == bool(tz), "a time with tz={}"),
-}
-
-
 def check_of(
-    hint: Any, metadata: Iterable[Any], is_argument: bool, default: Any = UNSET
+    hint: Any,
+    metadata: Iterable[Any],
+    is_argument: bool,
+    default: Any = UNSET,
+    regex_engine: str | None = None,
 ) -> Check | None:
     """The check of a value as a whole, or None if it has no constraints. `default` always passes.
 
     For an argument it also runs pydantic's validators, which may return another value. Stored
     values are held to limits alone, since a validator need not accept its own result.
+    With a `regex_engine`, the limits are pydantic's.
     """
-    known, checks = list(_flattened(metadata)), []
-    if is_argument and has_validator(known):
-        checks.append(_validator(hint, [meta for meta in known if _library(meta) != "msgspec"]))
-        known = [meta for meta in known if _library(meta) == "msgspec"]
-    for note in known:
-        for name, (holds, wanted) in RULES.items():
-            limit = getattr(note, name, None)
-            if limit is not None:
-                checks.append(partial(_limit, holds, limit, wanted.format(limit)))
+    notes, checks = list(_flattened(metadata)), []
+    if is_argument and has_validator(notes):
+        checks.append(_validator(hint, [note for note in notes if _library(note) != "msgspec"]))
+        notes = [note for note in notes if _library(note) == "msgspec"]
+    checks += [limit.check for limit in _limits(notes, regex_engine)]
+    for note in notes:
         if type(note).__name__ == "Predicate":
-            wanted = f"a value that {getattr(note.func, '__name__', 'its predicate')} accepts"
-            checks.append(partial(_limit, lambda value, test: test(value), note.func, wanted))
+            checks.append(partial(_predicate, note.func))
     return partial(_all, checks, default) if checks else None
+
+
+def _limits(notes: list[Any], regex_engine: str | None) -> list[Limit]:
+    limits: list[Limit] = []
+    of_pydantic: dict[str, Limit] = {}  # a later one replaces an earlier one of the same name
+    for note in notes:
+        for name in RULES:
+            bound = getattr(note, name, None)
+            if bound is None:
+                continue
+            if regex_engine is None or _library(note) == "msgspec":
+                limits.append(Limit(name, bound))
+            else:
+                of_pydantic[name] = Limit(name, bound, regex_engine)
+    return [*limits, *of_pydantic.values()]
+
+
+def converts(metadata: Iterable[Any]) -> bool:
+    """Whether pydantic may change a value after it has checked the limits, as with `to_upper`."""
+    for note in _flattened(metadata):
+        changes_case = getattr(note, "to_upper", None) or getattr(note, "to_lower", None)
+        if changes_case or type(note).__name__.endswith("Validator"):
+            return True
+    return False
 
 
 def has_validator(metadata: Iterable[Any]) -> bool:
@@ -91,8 +86,10 @@ def attrs_check(cls: Any) -> Check | None:
     fields = [field for field in getattr(cls, "__attrs_attrs__", ()) if field.validator]
 
     def check(value: Any) -> Any:
+        if not isinstance(value, cls):
+            return value
         try:
-            for field in fields if isinstance(value, cls) else ():
+            for field in fields:
                 field.validator(value, field, getattr(value, field.name))
         except (TypeError, ValueError) as error:
             raise ValidationError(str(error.args[0] if error.args else error)) from None
@@ -107,8 +104,8 @@ def annotate(hint: Any, metadata: Iterable[Any]) -> Any:
     return Annotated[parts]
 
 
-def _library(one: Any) -> str:
-    return type(one).__module__.partition(".")[0]
+def _library(note: Any) -> str:
+    return type(note).__module__.partition(".")[0]
 
 
 def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
@@ -155,20 +152,26 @@ def _classes(hint: Any) -> Any:
 
 
 def _all(checks: list[Check], default: Any, value: Any) -> Any:
-    for check in checks if default is UNSET or value != default else ():
+    if default is not UNSET and value == default:
+        return value
+    for check in checks:
         value = check(value)
     return value
 
 
-def _limit(holds: Callable[[Any, Any], Any], limit: Any, wanted: str, value: Any) -> Any:
-    if value is None or holds(value, limit):
+def _predicate(accepts: Callable[[Any], Any], value: Any) -> Any:
+    if value is None or accepts(value):
         return value
-    raise ValidationError(f"expected {wanted}")
+    name = getattr(accepts, "__name__", "its predicate")
+    raise ValidationError(f"expected a value that {name} accepts")
 
 
 def _union(members: list[tuple[Any, list[Check]]], value: Any) -> Any:
-    """The class of the value itself comes first, so that a subclass gets its own check."""
-    fitting = [member for member in members if isinstance(value, member[0])]
-    if len(fitting) > 1:
-        fitting.sort(key=lambda one: one[0] is not type(value))
-    return _all(fitting[0][1], UNSET, value) if fitting else value
+    """Check a value as its alternative. Its own class comes first, so a subclass gets its check."""
+    for classes, checks in members:
+        if classes is type(value):
+            return _all(checks, UNSET, value)
+    for classes, checks in members:
+        if isinstance(value, classes):
+            return _all(checks, UNSET, value)
+    return value

@@ -3,29 +3,46 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from enum import Enum
-from typing import Any, get_args, get_origin
+from itertools import islice
+from typing import Any, Final, get_args, get_origin
 
+from msgspec import ValidationError
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.codecs import (
     Scalar,
 )
+from pyraft_fast.machines._values.equality import is_comparable, is_same
+from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import Purpose
 
+ITERATED_MAX: Final = 1_000_000  # items of an `Iterable`, which may be endless
+
 
 class Foreign(Scalar):
-    """A type that only pydantic knows, such as `Path`. It is stored as pydantic's JSON data."""
+    """A type that only pydantic knows, such as `Path`. It is stored as pydantic's JSON data.
+
+    Its serializer runs at every store, and its validator at every load. Either may change a value,
+    as by writing a password as asterisks. So each value is read back, and refused if it differs.
+    """
 
     def __init__(self, cls: Any, is_optional: bool = False) -> None:
         super().__init__(str | None if is_optional else str)
         self.cls, self.is_optional, self.is_foreign = cls, is_optional, True
         self._adapter = models.adapter(cls)
         # pydantic writes `Literal[Kind.SOLO]` as the member's value, but does not read that.
-        self._literals = {repr(one.value): one for one in get_args(cls) if isinstance(one, Enum)}
+        self._literals = {repr(arg.value): arg for arg in get_args(cls) if isinstance(arg, Enum)}
+        # Nor does it read the member Decimal("0.19") of an enum from "0.19".
+        self._enum_members: dict[str, Enum] = {}
+        if isinstance(cls, type) and issubclass(cls, Enum):
+            with contextlib.suppress(TypeError):
+                self._enum_members = {repr(self._written(member)): member for member in cls}
+        if _hides_parts(cls):
+            notices.warn_as_json(title_of(cls))
         # Most classes with a schema of their own are strings, and catalogs record them as such.
         self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
         if not self.is_text:
@@ -37,30 +54,59 @@ class Foreign(Scalar):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:
             return None
+        if self._is_iterable and not purpose.is_legacy:
+            if not isinstance(value, list | Iterator) and purpose.is_strict:
+                raise _changed(value, _listed(value))
+            value = _listed(value)
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
-            value = value.get_secret_value()
-        elif not (type(value) is str and self.is_text):
-            return self._dump(value, purpose)
-        if purpose.is_strict:
-            self.lift(value, purpose)
-        return plain(value)
+            data = plain(value.get_secret_value())
+        elif type(value) is str and self.is_text:
+            data = value
+        else:
+            data = self._written(value, purpose.is_shown)
+        if purpose.is_legacy:
+            self._check_as_legacy(value, data, purpose)
+        elif purpose.is_stored:
+            self._check(value, data, purpose)
+        elif not (purpose.is_shown or purpose.is_key):
+            with contextlib.suppress(ValidationError):  # the receiver reports that
+                self._check(value, data, purpose)
+        return data
 
-    def _dump(self, value: Any, purpose: Purpose) -> Any:
+    def _written(self, value: Any, is_shown: bool = False) -> Any:
         try:
-            data = self._adapter.dump_python(
-                value, mode="json", by_alias=True, round_trip=not purpose.is_shown, warnings=False
+            return self._adapter.dump_python(
+                value, mode="json", by_alias=True, round_trip=not is_shown, warnings=False
             )
         except ValueError as error:
             raise TypeError(str(error)) from None
+
+    def _check(self, value: Any, data: Any, purpose: Purpose) -> None:
+        """Raise TypeError unless the data give the value back."""
+        back = self.lift(plain(data), purpose)  # on a copy, which a validator may change
         is_text = self.is_text and type(data) is str
-        if purpose.is_strict or (purpose.is_stored and not is_text):
+        if is_same(value, back, may_parse=is_text or not purpose.is_stored):
+            return
+        if is_text and type(value) is not type(back) and self._written(back) == data:
+            return  # such as an `AnyUrl` for an `HttpUrl`
+        if type(value) is str and purpose.is_call and self.lift(back, purpose) == back:
+            return  # a validator may tidy up a new argument, if it then leaves it alone
+        advice = ": declare a list or a dict" if _hides_parts(self.cls) else ""
+        raise _changed(value, back, advice)
+
+    def _check_as_legacy(self, value: Any, data: Any, purpose: Purpose) -> None:
+        """Refuse what release 0.6 refuses, which compares no texts and no secrets."""
+        if hasattr(value, "get_secret_value") or (self.is_text and type(data) is str):
+            if purpose.is_strict:
+                self.lift(data, purpose)
+        elif purpose.is_stored:
             back = self.lift(data, purpose)
-            is_comparable = any("__eq__" in vars(cls) for cls in type(value).__mro__[:-1])
-            if is_comparable and not is_text and back != value and back == back:  # not NaN
-                raise TypeError(f"{value!r:.100} would come back as {back!r:.100}")
-        return data
+            if is_comparable(value) and back != value and back == back:  # not NaN
+                raise _changed(value, back)
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
+        if self._enum_members and not purpose.is_legacy and repr(data) in self._enum_members:
+            return self._enum_members[repr(data)]
         value = self._validated(data)
         if self._is_iterable and value is not None:  # a loop would use up pydantic's iterator
             return models.called(list, value)
@@ -76,3 +122,24 @@ class Foreign(Scalar):
         if type(data) is str and data.startswith(("[", "{")):  # as it comes over a connection
             return models.called(self._adapter.validate_json, data)
         return models.validated(self._adapter, data)
+
+
+def _changed(value: Any, back: Any, advice: str = "") -> TypeError:
+    return TypeError(f"{value!r:.100} would come back as {back!r:.100}{advice}")
+
+
+def _listed(iterable: Iterable[Any]) -> list[Any]:
+    items = list(islice(iterable, ITERATED_MAX + 1))
+    if len(items) > ITERATED_MAX:
+        raise TypeError(f"an Iterable may have at most {ITERATED_MAX:,} items")
+    return items
+
+
+def _hides_parts(hint: Any) -> bool:
+    """Whether a container holds secrets, or models that pydantic does not write as they are."""
+    for arg in get_args(hint):
+        if hasattr(arg, "get_secret_value") or _hides_parts(arg):
+            return True
+        if isinstance(arg, type) and models.has_own_output(arg):
+            return True
+    return False

@@ -1,40 +1,119 @@
-"""The forms of times, decimals and enums that msgspec alone would not bring back unchanged."""
+"""The forms of times, numbers and enums that msgspec alone would not bring back unchanged."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from datetime import datetime, time, timezone
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from enum import Enum, Flag
 from typing import Any, Final, cast
+from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import msgspec
 
+from pyraft_fast.machines._values.purpose import Purpose
+
 # In place of the "T" in a time without a zone whose `fold` is 1, as `datetime.now()` gives when
 # summer time ends. RFC 3339 allows it, so earlier releases read the same time without its fold.
 FOLDED: Final = "t"
+# How to copy an instance of a subclass, without asking its own `__str__` or `__float__`.
+STANDARD_COPIES: Final[dict[type, Callable[[Any], Any]]] = {
+    str: str.__str__,
+    int: int.__int__,
+    float: float.__float__,
+    bytes: lambda value: bytes(memoryview(value)),
+    Decimal: Decimal,
+    UUID: lambda value: UUID(int=value.int),
+    datetime: lambda value: datetime.combine(datetime.date(value), datetime.timetz(value)),
+    date: lambda value: date(value.year, value.month, value.day),
+    timedelta: timedelta.__pos__,
+}
+STANDARD: Final = frozenset({*STANDARD_COPIES, bool, time, type(None), list, tuple, dict})
 
 
-def lower_datetime(value: datetime, names_zone: bool, is_key: bool) -> Any:
+def standard(value: Any) -> Any:
+    """The equal value of a standard class, for a subclass that adds no data or a number of numpy.
+
+    Any other value is returned as it is.
+    """
+    kind = type(value)
+    if kind in STANDARD or isinstance(value, Enum):
+        return value
+    if kind.__module__ == "numpy" and getattr(value, "shape", None) == ():
+        return value.item() if value.dtype.kind in "biufSU" else value
+    for base, copy in STANDARD_COPIES.items():
+        if isinstance(value, base):
+            plain = copy(value)
+            is_equal = value == plain or plain != plain  # not for a time with nanoseconds
+            return plain if is_equal and not _adds_data(value, base) else value
+    return value
+
+
+def _adds_data(value: Any, base: type) -> bool:
+    if getattr(value, "__dict__", None):
+        return True
+    subclasses = [cls for cls in type(value).__mro__ if cls not in base.__mro__]
+    return any(vars(cls).get("__slots__") for cls in subclasses)
+
+
+@dataclass(frozen=True)
+class MissingZone(tzinfo):
+    """Stands in for a zone that this host lacks, so that a time keeps its instant and that name."""
+
+    key: str = ""
+    offset: timedelta = timedelta(0)
+
+    def utcoffset(self, when: datetime | None) -> timedelta:
+        return self.offset
+
+    def dst(self, when: datetime | None) -> timedelta:
+        return timedelta(0)
+
+    def tzname(self, when: datetime | None) -> str:
+        return self.key
+
+
+def lower_datetime(value: datetime, purpose: Purpose) -> Any:
     """A time with a zone. msgpack would move it to UTC."""
     zone = value.tzinfo
-    if names_zone and isinstance(zone, ZoneInfo) and zone.key:
-        return f"{value.replace(tzinfo=None).isoformat()}[{zone.key} {value.fold}]"
+    if purpose.has_zones and isinstance(zone, ZoneInfo | MissingZone) and zone.key:
+        clock = value.replace(tzinfo=None) if purpose.is_legacy else value
+        return f"{clock.isoformat()}[{zone.key} {value.fold}]"
     offset = value.utcoffset()
-    if is_key or not offset or offset.total_seconds() % 60:  # RFC 3339 has whole minutes
+    if purpose.is_key or not offset or offset.total_seconds() % 60:  # RFC 3339 has whole minutes
         return value.astimezone(timezone.utc)
     return msgspec.to_builtins(value)
 
 
-def lift_zoned(text: str) -> datetime:
-    """Read "2026-10-25T02:30:00[Europe/Paris 1]", where 1 is the `fold`."""
+def lift_zoned(text: str, purpose: Purpose) -> datetime:
+    """Read "2026-10-25T02:30:00+01:00[Europe/Paris 1]", where 1 is the `fold`.
+
+    Release 0.6 ignores the offset, and writes none.
+    """
     clock, _, zone = text[:-1].partition("[")
     key, _, fold = zone.partition(" ")
     try:
-        return datetime.fromisoformat(clock).replace(tzinfo=ZoneInfo(key), fold=int(fold))
-    except (ValueError, LookupError, OSError):
-        raise msgspec.ValidationError(f"{text!r:.100} is not a time in a known time zone") from None
+        return _in_zone(datetime.fromisoformat(clock).replace(fold=int(fold)), key, purpose)
+    except (ValueError, LookupError, OSError, OverflowError):
+        raise msgspec.ValidationError(
+            f"{text!r:.100} is not a time in a known time zone; the package tzdata has all names"
+        ) from None
+
+
+def _in_zone(stored: datetime, key: str, purpose: Purpose) -> datetime:
+    offset = stored.utcoffset()
+    try:
+        zone = ZoneInfo(key)
+    except LookupError:
+        if offset is None or purpose.is_text:
+            raise
+        return stored.replace(tzinfo=MissingZone(key, offset))
+    local = stored.replace(tzinfo=zone)
+    if offset is None or local.utcoffset() == offset:
+        return local
+    return stored.astimezone(zone)  # the zone's rules have changed since
 
 
 def lift_folded(value: Any) -> Any:

@@ -8,6 +8,7 @@ from functools import cached_property, reduce
 from typing import Any, Final
 
 import msgspec
+from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values import hooks, models, notices
 from pyraft_fast.machines._values.codecs import (
@@ -15,12 +16,15 @@ from pyraft_fast.machines._values.codecs import (
     TAG,
     Anything,
     Choice,
+    Codec,
     RecordCodec,
+    Scalar,
 )
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import INNER_ARGUMENT, SHOW, Purpose
+from pyraft_fast.machines._values.records import RecordField
 
-EXTRAS: Final = Anything(Any)
+EXTRAS: Final = Anything()
 
 
 class PydanticCodec(RecordCodec):
@@ -41,14 +45,14 @@ class PydanticCodec(RecordCodec):
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
-        names = {one.stored_name for one, _ in self.fields if one.missing is msgspec.UNSET}
+        names = {field.stored_name for field, _ in self.fields if field.missing is msgspec.UNSET}
         is_instance = names <= self.by_name(data).keys() or self.takes_stored_names(purpose)
         if purpose.is_text or not is_instance:
             return self._validated(data)
         fields = purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)
-        made = self.make(fields)
-        models.check(made, fields)
-        return made
+        model = self.make(fields)
+        models.check(model, fields)
+        return model
 
     def _validated(self, data: Any) -> Any:
         if isinstance(data, dict):
@@ -63,8 +67,34 @@ def _is_needed(cls: Any, name: str) -> bool:
     return bool(models.fields_of(cls)[name].is_required())
 
 
+def _lacks_none(codec: Codec) -> bool:
+    """Whether None does not fit a type."""
+    members = getattr(codec, "members", [codec])
+    scalars = [member for member in members if isinstance(member, Scalar)]
+    return not any(scalar.allows(kinds.NoneType, kinds.AnyType) for scalar in scalars)
+
+
 class Model(PydanticCodec):
     """A pydantic model. It is stored and answered by the names of its fields, not their aliases."""
+
+    def set_fields(self, fields: list[tuple[RecordField, Codec]]) -> None:
+        super().set_fields(fields)
+        infos = models.fields_of(self.cls)
+        self._placeholders: dict[int, Any] = {}  # by the position of the field
+        for at, (field, codec) in enumerate(self.fields):
+            default = infos[field.name].default
+            is_placeholder = default is models.missing() or (default is None and _lacks_none(codec))
+            if is_placeholder and field.missing is msgspec.UNSET:
+                self._placeholders[at] = default
+        self.may_omit = bool(self._placeholders)
+
+    def omit(self, value: Any, items: list[Any], purpose: Purpose) -> None:
+        """Leave out MISSING, and in an argument also the None of an unset `age: int = None`."""
+        for at, placeholder in self._placeholders.items():
+            field, _ = self.fields[at]
+            is_unset = purpose.is_call and field.name not in value.model_fields_set
+            if items[at] is placeholder and (placeholder is not None or is_unset):
+                items[at] = msgspec.UNSET
 
     def takes_stored_names(self, purpose: Purpose) -> bool:
         """pydantic reads a dict that a caller has sent in place of a model."""
@@ -74,41 +104,58 @@ class Model(PydanticCodec):
         if value.model_extra:
             data.update(EXTRAS.lower(value.model_extra, purpose))
         if purpose.is_call:
-            data[GIVEN] = sorted(self.stored_names.get(one, one) for one in value.model_fields_set)
+            data[GIVEN] = sorted(
+                self.stored_names.get(name, name) for name in value.model_fields_set
+            )
+        if value.__pydantic_private__ and (purpose.is_strict or purpose.is_call):
+            self._warn_private(value)
+
+    def _warn_private(self, model: Any) -> None:
+        """Report the private attributes that a load would reset, unless a hook may derive them."""
+        if hasattr(self.cls.model_post_init, "__wrapped__"):
+            return
+        declared = self.cls.__private_attributes__
+        for name, item in model.__pydantic_private__.items():
+            if name in declared and not models.is_default(declared[name], item):
+                notices.warn_undeclared(self.cls, {name})
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         if not (isinstance(data, dict) and GIVEN in data):
             return self._validated(data)
-        made = self.lift_extras(
+        model = self.lift_extras(
             self.make(purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)), data
         )
-        models.check(made, {**vars(made), **(made.model_extra or {})})
-        return made
+        models.check(model, {**vars(model), **(model.model_extra or {})})
+        return model
 
-    def lift_extras(self, made: Any, data: dict[str, Any]) -> Any:
-        config, fields = self.cls.model_config, vars(made)
+    def lift_extras(self, model: Any, data: dict[str, Any]) -> Any:
+        config, fields = self.cls.model_config, vars(model)
         if config.get("use_enum_values"):
             fields.update({name: models.without_enum(field) for name, field in fields.items()})
         if config.get("extra") == "allow":
             known = (*fields, *self.stored_names.values(), TAG, GIVEN)
             extras = {key: data[key] for key in data if key not in known}
-            object.__setattr__(made, "__pydantic_extra__", extras)
+            object.__setattr__(model, "__pydantic_extra__", extras)
         if GIVEN in data:
-            made.model_fields_set.clear()
+            model.model_fields_set.clear()
             own = {stored: name for name, stored in self.stored_names.items()}
             given = msgspec.convert(data[GIVEN], list[str])
-            made.model_fields_set.update(own.get(name, name) for name in given)
-        if self.cls.__pydantic_post_init__:  # it sets private attributes, which are not stored
-            copies: dict[int, Any] = {}
-            deepcopy(fields, copies)
-            derived = deepcopy(made, dict(copies))
-            try:
-                derived.model_post_init(None)
-            except Exception as error:  # it checks new values, not stored ones
-                notices.warn_underived(self.cls, error)
-            private = hooks.point_back(derived.__pydantic_private__, copies, self.cls.__module__)
-            object.__setattr__(made, "__pydantic_private__", private)
-        return made
+            model.model_fields_set.update(own.get(name, name) for name in given)
+        if self.cls.__pydantic_post_init__:
+            self._derive_private(model)
+        return model
+
+    def _derive_private(self, model: Any) -> None:
+        """Private attributes are not stored. The model's hook sets them on a copy."""
+        memo: hooks.Memo = {}
+        hooks.copied_fields(vars(model), memo)
+        derived = deepcopy(model, dict(memo))
+        try:
+            derived.model_post_init(None)
+        except Exception as error:  # it checks new values, not stored ones
+            notices.warn_underived(self.cls, error)
+        private = hooks.point_back(derived.__pydantic_private__, memo, self.cls.__module__)
+        object.__setattr__(model, "__pydantic_private__", private)
 
 
 class ModelChoice(Choice):

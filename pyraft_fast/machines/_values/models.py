@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import sys
+from contextlib import suppress
 from copy import deepcopy
 from datetime import date, datetime
 from enum import Enum
@@ -82,6 +83,11 @@ def fields_of(cls: Any) -> dict[str, Any]:
     return dict(cls.model_fields)
 
 
+def missing() -> Any:
+    """pydantic's marker for a field that was left out, if its version has one."""
+    return getattr(sys.modules.get("pydantic_core"), "MISSING", msgspec.UNSET)
+
+
 def default_of(info: Any, fields: dict[str, Any]) -> Any:
     """A new default value for a field, which may depend on the `fields` before it."""
     return info.get_default(call_default_factory=True, validated_data=fields)
@@ -89,6 +95,10 @@ def default_of(info: Any, fields: dict[str, Any]) -> Any:
 
 def without_enum(value: Any) -> Any:
     """A field's value under `use_enum_values`."""
+    if type(value) in (list, tuple, set, frozenset):
+        return type(value)(map(without_enum, value))
+    if type(value) is dict:
+        return dict(map(without_enum, value.items()))
     return value.value if isinstance(value, Enum) else value
 
 
@@ -113,7 +123,11 @@ def has_own_output(cls: Any) -> bool:
 @lru_cache(maxsize=1024)
 def _has_own_output(cls: Any) -> bool:
     pending = [cls.__pydantic_core_schema__] if is_validated(cls) else []
+    seen: set[int] = set()
     for part in pending:
+        if id(part) in seen:
+            continue
+        seen.add(id(part))
         if isinstance(part, dict) and any(map(part.get, OUTPUT_KEYS)):
             return True
         if isinstance(part, dict | list | tuple):
@@ -143,35 +157,52 @@ def check(value: Any, fields: dict[str, Any]) -> None:
     A validator need not accept its own result: `Base64Bytes` turns b"YWI=" into b"ab". Such a field
     passes if pydantic can read what it writes for it.
     """
+    cls, infos = type(value), fields_of(type(value))
+    # pydantic does not validate a default, and a validator may ask which fields are set.
+    defaults = {name for name in infos.keys() & fields if is_default(infos[name], fields[name])}
+    unset = defaults - getattr(value, "__pydantic_fields_set__", set())
     try:
-        _validate(type(value), deepcopy(fields))
+        _validate(cls, fields, unset)
     except Exception as error:
-        try:
-            written = value.__pydantic_serializer__.to_python(
-                value, by_alias=False, round_trip=True, warnings=False
-            )
-            written = {"root": written} if _is_root(type(value)) else written
-            found: Any = getattr(error.__context__, "errors", list)()
-            names = {
-                problem["loc"][0] for problem in found if problem["loc"]
-            } & written.keys() or written
-            _validate(type(value), deepcopy(fields | {name: written[name] for name in names}))
-        except Exception:
-            raise error from None
+        # In a model that was stored, the defaults count as set too.
+        with suppress(Exception):
+            return _validate(cls, fields, defaults)
+        with suppress(Exception):
+            return _validate(cls, fields | _as_written(value, error), defaults)
+        raise
+
+
+def is_default(info: Any, value: Any) -> bool:
+    """Whether a field or private attribute certainly has its default."""
+    if info.default_factory in (list, dict, set):
+        return bool(value == info.default_factory())
+    return (value == info.default) is True
+
+
+def _as_written(value: Any, error: Exception) -> dict[str, Any]:
+    """What pydantic writes for the fields that an error names, or else for all."""
+    written = value.__pydantic_serializer__.to_python(
+        value, by_alias=False, round_trip=True, warnings=False
+    )
+    if _is_root(type(value)):
+        return {"root": written}
+    problems: Any = getattr(error.__context__, "errors", list)()
+    names = {problem["loc"][0] for problem in problems if problem["loc"]} & written.keys()
+    return {name: written[name] for name in names or written}
 
 
 def _is_root(cls: Any) -> bool:
     return getattr(cls, "__pydantic_root_model__", False)
 
 
-def _validate(cls: Any, fields: dict[str, Any]) -> None:
-    infos = fields_of(cls)  # pydantic does not validate a default, so neither do we
-    fields = {name: field for name, field in fields.items()
-              if name not in infos or field != infos[name].default or name == "root"}  # fmt: skip
+def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
+    if not _is_root(cls):
+        fields = {name: field for name, field in fields.items() if name not in omitted}
+    fields = deepcopy(fields)
     version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
     options = {"by_name": True, "by_alias": False} if version >= BY_NAME_VERSION else {}
     if not options:
-        aliases = {name: info.alias for name, info in infos.items()}
+        aliases = {name: info.alias for name, info in fields_of(cls).items()}
         fields = {aliases.get(name) or name: field for name, field in fields.items()}
     data = fields["root"] if _is_root(cls) else fields
     called(partial(cls.__pydantic_validator__.validate_python, strict=False, **options), data)

@@ -56,3 +56,21 @@ def warn_lacking(name: str) -> None:
         "than this caller, the stored value may differ, and saving the record would overwrite it: "
         "upgrade the nodes first", name,
     )  # fmt: skip
+
+
+@cache
+def warn_as_plain(kind: str, declared: str) -> None:
+    """Report a value that fits its type, and comes back as plain data that do not equal it."""
+    logger.warning(
+        "a %s is stored or sent where %s is declared, and comes back as plain data, such as a "
+        "list, dict or string: declare its own type", kind, declared,
+    )  # fmt: skip
+
+
+@cache
+def warn_as_json(title: str) -> None:
+    """Report a type that refuses many of its values."""
+    logger.warning(
+        "%s is stored and sent as pydantic's JSON, so values with secrets or excluded fields are "
+        "refused: declare a list or a dict", title,
+    )  # fmt: skip

@@ -28,7 +28,7 @@ class Purpose:
         self.is_local = "local" in rules  # to a caller in this process, who can share leaves
         self.is_converted = "converted" in rules  # parts of the value may be data already
         self.is_probe = "probe" in rules  # it ends before the first default factory would run
-        self.is_legacy = "legacy" in rules  # it replays a log from below level 5
+        self.is_legacy = "legacy" in rules  # below level 7: it stores and refuses just as 0.6 does
         self.carrier: Any = None  # the `UnknownFields` that are told of each record
         self.takes_notes = "notes" in rules
         self.lacks_default = False  # a field was missing, and got its default
@@ -59,6 +59,9 @@ class Purpose:
 ENCODE: Final = Purpose("stored", "zones")  # and fetch
 STORE: Final = Purpose("stored", "zones", "strict")
 STORE_LIMITED: Final = Purpose("stored", "zones", "strict", "limits")
+LEGACY_ENCODE: Final = Purpose(*ENCODE.rules, "legacy")
+LEGACY_STORE: Final = Purpose(*STORE.rules, "legacy")
+LEGACY_STORE_LIMITED: Final = Purpose(*STORE_LIMITED.rules, "legacy")
 KEY: Final = Purpose("key")
 CALL: Final = Purpose("call", "zones")
 CALL_WITH_OFFSETS: Final = Purpose("call")

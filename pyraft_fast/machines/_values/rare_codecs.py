@@ -24,7 +24,7 @@ from pyraft_fast.machines._values.codecs import (
 from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import STORE, Purpose
+from pyraft_fast.machines._values.purpose import LEGACY_STORE, STORE, Purpose
 
 __all__ = ["Counts", "DefaultMap", "Deque", "Foreign", "Model", "Tagged", "factory_of"]
 
@@ -110,7 +110,9 @@ class Tagged(Choice):
         super().__init__([], {})
         self._alternatives, self.is_foreign = alternatives, True
         self._pairs = {name: TupleCodec([Scalar(str), of]) for name, of in alternatives.items()}
-        self.members = [*self._pairs.values(), *[Scalar(type(None))] * is_optional]
+        self.members = [*self._pairs.values()]
+        if is_optional:
+            self.members.append(Scalar(type(None)))
         self.tags = {pair: {TAG: name} for name, pair in self._pairs.items()}
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
@@ -120,20 +122,25 @@ class Tagged(Choice):
             match value:
                 case [str(name), data] if name in self._alternatives:
                     return name, self._alternatives[name].lower(data, purpose)
-        fitting = {}
-        # `str` comes last for other values, because trying it warns that they come back as text.
-        last = "" if isinstance(value, str) else "str"
-        for name, codec in sorted(self._alternatives.items(), key=lambda pair: pair[0] == last):
-            with contextlib.suppress(TypeError, ValueError, ValidationError):
-                back = codec.lift(decode(encode(codec.lower(value, STORE))), STORE)
-                fitting[name] = type(back) is not type(value), back != value
-                if not any(fitting[name]):
-                    break
-        if not fitting:
-            raise TypeError(f"expected {' | '.join(self._pairs)}, got {type(value).__name__}")
-        name = min(fitting, key=fitting.__getitem__)
+        name = self._best_name(value, LEGACY_STORE if purpose.is_legacy else STORE)
         data = self._alternatives[name].lower(value, purpose)
         return data if purpose.is_shown else (name, data)
+
+    def _best_name(self, value: Any, strictly: Purpose) -> str:
+        """The alternative that gives a value back: with its class if possible, or else equal."""
+        flaws: dict[str, tuple[bool, bool]] = {}
+        # `str` comes last for other values, because trying it warns that they come back as text.
+        last = "" if isinstance(value, str) else "str"
+        for name in sorted(self._alternatives, key=lambda name: name == last):
+            codec = self._alternatives[name]
+            with contextlib.suppress(TypeError, ValueError, ValidationError):
+                back = codec.lift(decode(encode(codec.lower(value, strictly))), strictly)
+                flaws[name] = type(back) is not type(value), back != value
+                if not any(flaws[name]):
+                    break
+        if not flaws:
+            raise TypeError(f"expected {' | '.join(self._pairs)}, got {type(value).__name__}")
+        return min(flaws, key=flaws.__getitem__)
 
     def member(self, data: Any) -> Codec:
         is_pair = isinstance(data, list | tuple) and len(data) == 2 and type(data[0]) is str
@@ -147,11 +154,13 @@ class Tagged(Choice):
                 pair = self.member(data).lift(data, purpose)
                 if pair[0] in self._pairs:
                     return pair[1]
-        found = []
-        for codec in () if purpose.is_strict else self._alternatives.values():
-            with contextlib.suppress(ValidationError):
-                found.append(codec.lift(data, purpose))
-        if not found:
+        readings = []
+        if not purpose.is_strict:
+            for codec in self._alternatives.values():
+                with contextlib.suppress(ValidationError):
+                    readings.append(codec.lift(data, purpose))
+        if not readings:
             raise ValidationError(f"Expected `{' | '.join(self._pairs)}`")
-        # Text from a Redis client is the first alternative that fits. A Python string stays one.
-        return data if not purpose.is_text and type(data) in map(type, found) else found[0]
+        if not purpose.is_text and type(data) in map(type, readings):
+            return data  # a Python string stays one
+        return readings[0]

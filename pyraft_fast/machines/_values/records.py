@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from decimal import Decimal
 from functools import partial
 from typing import (
+    Annotated,
     Any,
     Final,
     NamedTuple,
@@ -50,6 +51,7 @@ class RecordField(NamedTuple):
     own_name: str = ""  # if `Stored` has changed the name: the one that the class writes
     missing: Any = msgspec.UNSET  # from `Stored`; it takes the default's place, except in JSON
     is_compared: bool = True  # it counts for `==`
+    was_required: bool = False  # release 0.6 cannot read a record that lacks it
     factory: Any = None  # as the class declares it
 
     def stored_as(self, stored: Stored | None) -> RecordField:
@@ -59,7 +61,11 @@ class RecordField(NamedTuple):
             field = field._replace(stored_name=stored.name, own_name=self.stored_name)
         if stored is not None and stored.missing is not msgspec.UNSET:
             field = field._replace(
-                missing=stored.missing, is_required=False, has_default=True, is_generated=False
+                missing=stored.missing,
+                is_required=False,
+                was_required=False,
+                has_default=True,
+                is_generated=False,
             )
         return field
 
@@ -88,17 +94,14 @@ def slots_of(cls: Any) -> Iterator[RecordField]:
         for name in getattr(cls, "_fields", ()):
             yield _field(name, name not in defaults, defaults.get(name), None)
     elif issubclass(cls, dict):
-        for name in cls.__annotations__:
-            yield RecordField(name, name, name in cls.__required_keys__)
+        yield from _typed_dict_slots(cls)
     elif hasattr(cls, "__attrs_attrs__"):
         for declared in cls.__attrs_attrs__:
-            default = declared.default
-            factory = getattr(default, "factory", None)
-            field = _field(declared.name, repr(default) == "NOTHING", default, factory)
-            yield field._replace(is_compared=bool(declared.eq))
+            yield _attrs_slot(cls, declared)
     elif models.is_model(cls):
         for name, declared in models.fields_of(cls).items():
-            field = _field(name, declared.is_required(), None, declared.default_factory)
+            default = msgspec.UNSET if declared.default is models.missing() else None
+            field = _field(name, declared.is_required(), default, declared.default_factory)
             yield field._replace(default=partial(models.default_of, declared))
     else:
         for declared in dataclasses.fields(cls):
@@ -114,6 +117,30 @@ def fields_in(value: Any) -> dict[Any, Any]:
         for field in slots_of(type(value))
     }
     return {name: item for name, item in found.items() if item is not msgspec.UNSET}
+
+
+def _typed_dict_slots(cls: Any) -> Iterator[RecordField]:
+    """The keys of a TypedDict. The class overlooks `NotRequired` in annotations that are text."""
+    for name, hint in get_type_hints(cls, include_extras=True).items():
+        is_listed = name in cls.__required_keys__
+        is_required = is_listed and not _says_not_required(hint)
+        yield RecordField(name, name, is_required, was_required=is_listed)
+
+
+def _says_not_required(hint: Any) -> bool:
+    qualifier = getattr(get_origin(hint), "_name", "")
+    if get_origin(hint) is Annotated or qualifier == "ReadOnly":
+        return _says_not_required(get_args(hint)[0])
+    return qualifier == "NotRequired"
+
+
+def _attrs_slot(cls: Any, declared: Any) -> RecordField:
+    default = declared.default
+    factory: Any = getattr(default, "factory", None)
+    field = _field(declared.name, repr(default) == "NOTHING", default, factory)
+    if getattr(default, "takes_self", False):
+        field = field._replace(default=lambda fields: factory(new_object(cls, fields)))
+    return field._replace(is_compared=bool(declared.eq))
 
 
 def _dataclass_slot(field: dataclasses.Field[Any]) -> RecordField:
@@ -161,14 +188,18 @@ def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
         checks.append(partial(_check_rebuilt, rebuilder(cls), names))
     if issubclass(cls, msgspec.Struct) and post_init_of(cls):
         checks.append(check_struct)
-    for name, shared in vars(cls).items() if dataclasses.is_dataclass(cls) else ():
-        if type(shared) in (list, dict, set) and not (shared or name[0] == "_"):
-            notices.warn_undeclared(
-                cls, {name} - {*cls.__dataclass_fields__}
-            )  # as after `pax = []`
+    if dataclasses.is_dataclass(cls):
+        _warn_shared(cls)
     if constants := _constants_of(cls):
         checks.append(partial(_check_constants, constants))
     return tuple(checks)
+
+
+def _warn_shared(cls: Any) -> None:
+    """Report an empty container that lacks the annotation of a field, as in `guests = []`."""
+    for name, shared in vars(cls).items():
+        if type(shared) in (list, dict, set) and not shared and name[0] != "_":
+            notices.warn_undeclared(cls, {name} - {*cls.__dataclass_fields__})
 
 
 def check_struct(value: Any) -> None:
@@ -208,7 +239,8 @@ def _check_constants(names: tuple[str, ...], value: Any) -> None:
 
 def takes_attributes(cls: Any) -> bool:
     """Whether a record's instances can get attributes that no hook derives at each load."""
-    is_plain = models.is_model(cls) or (dataclasses.is_dataclass(cls) and not post_init_of(cls))
+    derives = post_init_of(cls) and not takes_init_vars(cls)
+    is_plain = models.is_model(cls) or (dataclasses.is_dataclass(cls) and not derives)
     return is_plain and cls.__dictoffset__ != 0
 
 
@@ -233,6 +265,33 @@ def post_init_of(cls: Any) -> Any:
     return getattr(cls, "__post_init__", None) or getattr(cls, "__attrs_post_init__", None)
 
 
+def takes_init_vars(cls: Any) -> bool:
+    """Whether a dataclass's hook needs arguments. Those are not stored, so no load can run it."""
+    hook = post_init_of(cls)
+    if hook is None or not dataclasses.is_dataclass(cls):
+        return False
+    try:
+        inspect.signature(hook).bind(None)
+    except TypeError:
+        return True
+    return False
+
+
+def init_vars_in(cls: Any, data: dict[str, Any]) -> Iterator[Any]:
+    """The arguments for such a hook, from a Redis client's JSON. Raises ValidationError."""
+    for name, hint in get_type_hints(cls).items():
+        if not (isinstance(hint, dataclasses.InitVar) or hint is dataclasses.InitVar):
+            continue
+        default = cls.__dataclass_fields__[name].default
+        if name in data:
+            kind = hint.type if isinstance(hint, dataclasses.InitVar) else Any
+            yield msgspec.convert(data[name], kind, strict=False)
+        elif default is dataclasses.MISSING:
+            raise msgspec.ValidationError(f"Object missing required field `{name}`")
+        else:
+            yield default
+
+
 def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     """A function that makes an instance with exactly the given fields, as `copy` would."""
     names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
@@ -246,7 +305,7 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         return lambda fields: tuple.__new__(cls, fields.values())
     if issubclass(cls, msgspec.Struct):
         return lambda fields: cls(**fields)
-    if hook:
+    if hook and not takes_init_vars(cls):
         return partial(hooks.rebuild_derived, cls, hook)
     return partial(new_object, cls)
 

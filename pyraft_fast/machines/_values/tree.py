@@ -6,10 +6,10 @@ import contextlib
 import operator
 import types
 import typing
-from collections import Counter, defaultdict, deque
+from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterable
 from functools import partial, reduce
-from typing import Annotated, Any, get_args, get_origin
+from typing import Annotated, Any, Final, get_args, get_origin
 
 import msgspec
 
@@ -32,6 +32,8 @@ from pyraft_fast.machines._values.model_codecs import Model, ModelChoice, Pydant
 from pyraft_fast.machines._values.rare_codecs import Counts, DefaultMap, Deque, Tagged
 from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS, underlying
 
+REGEX_ENGINE: Final = "rust-regex"  # pydantic's default
+
 
 class TreeBuilder:
     """Builds one tree. Its methods raise TypeError for a type that cannot be stored, and
@@ -43,6 +45,7 @@ class TreeBuilder:
     def __init__(self, has_checks: bool, is_argument: bool) -> None:
         self._has_checks, self._is_argument = has_checks, is_argument
         self._records: dict[Any, Codec] = {}
+        self._owners: list[Any] = []  # the records around the type that is being built
         self.has_limits = self.has_validators = False  # anywhere in the tree
 
     def build(self, hint: Any) -> Codec:
@@ -56,9 +59,7 @@ class TreeBuilder:
         if origin is tuple and args and args[-1] is not Ellipsis:
             return TupleCodec([*map(self.build, args)])
         if origin in COLLECTIONS or origin is Counter:
-            item = self.build(args[0] if args else Any)
-            special = {deque: Deque, Counter: Counts}.get(origin)
-            return ItemsCodec(COLLECTIONS[origin], item) if special is None else special(item)
+            return _collection(origin, self.build(args[0] if args else Any))
         if origin in MAPPINGS:
             mapping = DefaultMap if origin is defaultdict else MapCodec
             return mapping(*map(self.build, args or (Any, Any)))
@@ -66,13 +67,17 @@ class TreeBuilder:
             return self._record(hint, origin)
         if models.is_custom(origin):
             return self._custom(hint, models.standard_type(origin))
-        return Anything(Any) if hint is Any else _or_foreign(hint, partial(Scalar, hint))
+        if hint is Any:  # our own records, such as `Timer`, mean it to hold plain data
+            modules = [cls.__module__ for cls in self._owners]
+            return Anything(warns=not any(name.startswith("pyraft_fast.") for name in modules))
+        return _or_foreign(hint, partial(Scalar, hint))
 
-    def _checked(self, codec: Codec, check: Check | None) -> Codec:
+    def _checked(self, codec: Codec, check: Check | None, legacy: Check | None = None) -> Codec:
+        """A codec with its check, and with the one from below level 7 if that differs."""
         if check is None or not self._has_checks:
             return codec
         self.has_limits = True
-        return Checked(codec, check)
+        return Checked(codec, check, legacy or check)
 
     def _annotated(
         self, hint: Any, metadata: Iterable[Any], limits: Iterable[Any],
@@ -86,7 +91,21 @@ class TreeBuilder:
         if not self._has_checks:
             return codec
         self.has_validators |= self._is_argument and constraints.has_validator(limits)
-        return self._checked(codec, constraints.check_of(hint, limits, self._is_argument, default))
+        check_with = partial(constraints.check_of, hint, limits, self._is_argument, default)
+        check = check_with(self._regex_engine(limits))
+        if check is None or self._is_argument:
+            return self._checked(codec, check)
+        if any(map(models.is_validated, self._owners)) and constraints.converts(limits):
+            check = _unchecked
+        return self._checked(codec, check, check_with(None))
+
+    def _regex_engine(self, limits: Iterable[Any]) -> str | None:
+        """The engine for pydantic's patterns, or None if the limits are not pydantic's."""
+        for cls in reversed(self._owners):
+            if models.is_validated(cls):
+                config = getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))
+                return str(config.get("regex_engine", REGEX_ENGINE))
+        return REGEX_ENGINE if any(map(models.is_pydantic, limits)) else None
 
     def _custom(self, hint: Any, standard: Any) -> Codec:
         if standard is None:
@@ -102,6 +121,7 @@ class TreeBuilder:
         had_checks = self._has_checks
         self._has_checks &= not (self._is_argument and models.is_validated(cls))  # it checks itself
         key, make = (hint, self._has_checks), partial(self._new_record, hint, cls)
+        self._owners.append(cls)
         try:
             if key not in self._records:
                 # A model's serializers may write a field whose class nobody knows.
@@ -110,6 +130,7 @@ class TreeBuilder:
             return self._checked(self._records[key], constraints.attrs_check(cls))
         finally:
             self._has_checks = had_checks
+            self._owners.pop()
 
     def _new_record(self, hint: Any, cls: Any) -> Codec:
         is_model, config = models.is_model(cls), getattr(cls, "__struct_config__", None)
@@ -149,21 +170,43 @@ class TreeBuilder:
             if any(tags.get(member) != {TAG: name} for member, name in names.items()):
                 raise stored.misplaced()
         except TypeError:
-            named: dict[str, Codec] = {}
-            for hint, member in zip(hints, members, strict=True):
-                bare = get_args(hint)[0] if get_origin(hint) is Annotated else hint
-                name = names.get(member.bare) or getattr(
-                    get_origin(bare) or bare, "__name__", "type"
-                )
-                while name in named:  # as in `list[UUID] | list[str]`
-                    name += "+"
-                named |= {} if hint is type(None) else {name: member.bare}
-            union = Tagged(named, type(None) in hints)
-        return self._checked(union, constraints.union_check([*hints], map(_checks, members)))
+            union = _tagged([*hints], members, names)
+        check = constraints.union_check([*hints], [_checks(member, False) for member in members])
+        legacy = constraints.union_check([*hints], [_checks(member, True) for member in members])
+        return self._checked(union, check, legacy)
 
 
-def _checks(codec: Codec) -> list[Check]:
-    return [*_checks(codec.inner), codec.check] if isinstance(codec, Checked) else []
+def _collection(origin: Any, item: Codec) -> Codec:
+    if origin is deque:
+        return Deque(item)
+    if origin is Counter:
+        return Counts(item)
+    is_abstract = origin in (abc.Sequence, abc.MutableSequence, abc.Collection)
+    return ItemsCodec(COLLECTIONS[origin], item, is_abstract)
+
+
+def _tagged(hints: list[Any], members: list[Codec], names: dict[Codec, Any]) -> Codec:
+    """The codec of a union whose alternatives look alike."""
+    alternatives: dict[str, Codec] = {}
+    for hint, member in zip(hints, members, strict=True):
+        if hint is type(None):
+            continue
+        bare = get_args(hint)[0] if get_origin(hint) is Annotated else hint
+        name = names.get(member.bare) or getattr(get_origin(bare) or bare, "__name__", "type")
+        while name in alternatives:  # as in `list[UUID] | list[str]`
+            name += "+"
+        alternatives[name] = member.bare
+    return Tagged(alternatives, type(None) in hints)
+
+
+def _checks(codec: Codec, is_legacy: bool) -> list[Check]:
+    if not isinstance(codec, Checked):
+        return []
+    return [*_checks(codec.inner, is_legacy), codec.legacy_check if is_legacy else codec.check]
+
+
+def _unchecked(value: Any) -> Any:
+    return value
 
 
 def _or_foreign(hint: Any, make: Callable[[], Codec]) -> Codec:
@@ -183,7 +226,7 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     members: list[Codec] = [member for member in flat if member not in scalars]
     hints = [scalar.hint for scalar in scalars]
     if Any in hints:
-        return Anything(Any)
+        return scalars[hints.index(Any)]
     foreign = [member for member in flat if isinstance(member, Foreign)]
     if foreign:
         others = len([hint for hint in hints if hint is not type(None)]) - 1

@@ -27,7 +27,7 @@ from msgspec import ValidationError
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import ENCODE, STORE_LIMITED
+from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_STORE_LIMITED, STORE_LIMITED
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import Record, records_in
 
@@ -69,6 +69,7 @@ class UnknownFields:
     def __init__(self) -> None:
         self._encoding = ENCODE.noting(self)
         self._storing = STORE_LIMITED.noting(self)
+        self._storing_legacy = LEGACY_STORE_LIMITED.noting(self)
         self._counts: Counter[tuple[str, Notice]] = Counter()  # by command; it outlasts the write
         self.clear()
 
@@ -128,11 +129,20 @@ class UnknownFields:
 
     # Storing
 
-    def keep(self, place: Place, form: ValueType, value: Any, before: Any, is_new: bool) -> bytes:
+    def keep(
+        self,
+        place: Place,
+        form: ValueType,
+        value: Any,
+        before: Any,
+        is_new: bool,
+        is_legacy: bool = False,
+    ) -> bytes:
         """Like `ValueType.keep`, with unknown fields. `is_new` if the write has removed the key."""
         self._place, self._value = place, value
         self._replaced = None if is_new else self.items.get(place)
-        stored = form.encoded(value, before, self._storing, self._encoding)
+        strictly = self._storing_legacy if is_legacy else self._storing
+        stored = form.encoded(value, before, strictly, self._encoding)
         return without_dropped(form, stored)
 
     def restore(self, place: Place | None, form: ValueType, data: Any, value: Any) -> Any:

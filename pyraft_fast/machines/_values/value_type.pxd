@@ -15,6 +15,7 @@ cdef class ValueType:
     cdef public tuple classes
     cdef public bint is_simple, is_fixed, has_limits, has_generated, has_enums, escapes_null
     cdef public bint has_fallbacks
+    cdef bint _has_zones
 
     @cython.locals(text=str)
     cpdef read(self, word, bint is_typed=*)
@@ -25,7 +26,9 @@ cdef class ValueType:
     cpdef reply(self, value, bint is_typed, bint has_booleans=*)
     cpdef str name(self, key)
     cpdef key(self, str name)
-    @cython.locals(purpose=Purpose)
     cpdef keep(self, value, before=*, bint has_limits=*)
+    cpdef keep_legacy(self, value, before=*, bint has_limits=*)
+    cdef _simple(self, value, Purpose purpose)
+    cdef _bounded(self, bytes stored)
     cpdef encoded(self, value, before, Purpose strictly, Purpose leniently)
     cpdef fetch(self, stored, Purpose purpose=*)

@@ -20,7 +20,7 @@ from pyraft_fast._commands.state.copies import Unshared
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._keyspace import storable
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines._values import plain, tree
+from pyraft_fast.machines._values import leaves, plain, tree
 from pyraft_fast.machines._values.codecs import escape_null, mistakes_none, unescape_null
 from pyraft_fast.machines._values.messages import explained, title_of
 from pyraft_fast.machines._values.plain import decode, encode
@@ -31,6 +31,9 @@ from pyraft_fast.machines._values.purpose import (
     ENCODE,
     HAND_OVER,
     KEY,
+    LEGACY_ENCODE,
+    LEGACY_STORE,
+    LEGACY_STORE_LIMITED,
     RETURN,
     SHOW,
     STORE,
@@ -76,6 +79,7 @@ class ValueType:
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
         self.is_simple: bool = self.declared.kind in SIMPLE
         self.is_fixed: bool = self.is_frozen and not traits.may_be_forced  # no write can change it
+        self._has_zones = traits.has_zones
         self.escapes_null = mistakes_none(self.codec)
         self.has_enums, self.has_fallbacks = bool(traits.enums), traits.has_fallbacks
 
@@ -243,31 +247,58 @@ class ValueType:
 
         A value whose form equals `before`, the previously stored form, need not pass any check.
         """
-        purpose = STORE_LIMITED if has_limits else STORE
-        if self.is_simple:
-            if type(value) is not self.kind:
-                # msgspec would take such a text for base64.
-                if self.kind is bytes and isinstance(value, str):
-                    raise TypeError("it is a str: call .encode()")
-                value = msgspec.convert(value, self.kind)
-            if not storable(value):
-                raise TypeError("neither a number past 64 bits nor half a character can be stored")
-            if self.has_limits:
-                self.root.lower(value, purpose)
-            return value
-        return self.encoded(value, before, purpose, ENCODE)
+        return self.encoded(value, before, STORE_LIMITED if has_limits else STORE, ENCODE)
+
+    def keep_legacy(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
+        """Like `keep`, below level 7, where release 0.6 must be able to read the result."""
+        strictly = LEGACY_STORE_LIMITED if has_limits else LEGACY_STORE
+        return self.encoded(value, before, strictly, LEGACY_ENCODE)
+
+    def _simple(self, value: Any, purpose: Purpose) -> Any:
+        """Check a value that is stored as it is."""
+        if type(value) is not self.kind:
+            if self.kind is bytes and isinstance(value, str):  # msgspec would take it for base64
+                raise TypeError("it is a str: call .encode()")
+            if not purpose.is_legacy:
+                value = leaves.standard(value)
+            value = msgspec.convert(value, self.kind)
+        if not storable(value):
+            raise TypeError("neither a number past 64 bits nor half a character can be stored")
+        if self.has_limits:
+            self.root.lower(value, purpose)
+        return value
 
     def encoded(self, value: Any, before: Any, strictly: Purpose, leniently: Purpose) -> Any:
-        """`keep` for a type that is stored as msgpack. `leniently` finds out if it has changed."""
+        """Like `keep`, for any purpose. `leniently` finds out if a refused value has changed."""
+        if self.is_simple:
+            return self._simple(value, strictly)
         try:
             stored = encode(self.root.lower(value, strictly))
         except msgspec.ValidationError:
-            if before is None or encode(self.root.lower(value, leniently)) != before:
+            if type(before) is not bytes:
                 raise
-            return before
-        if len(stored) > ITEM_BYTES_MAX and stored != before:
+            if encode(self.root.lower(value, leniently)) == before:
+                return before
+            if self._only_lacks_offsets(before, value):
+                return before
+            raise
+        if self._has_zones and type(before) is bytes and len(stored) > len(before):
+            return before if self._only_lacks_offsets(before, value) else self._bounded(stored)
+        return stored if stored == before else self._bounded(stored)
+
+    def _only_lacks_offsets(self, before: bytes, value: Any) -> bool:
+        """Whether a value is as release 0.6 stored it. Looking at it must not count as a change."""
+        if b" 0]" not in before and b" 1]" not in before:
+            return False
+        with suppress(msgspec.ValidationError, TypeError):
+            return encode(self.root.lower(value, LEGACY_ENCODE)) == before
+        return False
+
+    def _bounded(self, stored: bytes) -> bytes:
+        """Raise TypeError for an encoded value that is too large or too deep."""
+        if len(stored) > ITEM_BYTES_MAX:
             raise too_large(stored)
-        if len(stored) > SHALLOW_BYTES_MAX and self.traits.is_recursive and stored != before:
+        if len(stored) > SHALLOW_BYTES_MAX and self.traits.is_recursive:
             _check_depth(stored)
         return stored
 
@@ -282,7 +313,7 @@ class ValueType:
             return stored
         return self.root.lift(decode(stored) if type(stored) is bytes else stored, purpose)
 
-    def completed(self, stored: Any) -> Any:
+    def completed(self, stored: Any, encoding: Purpose = ENCODE) -> Any:
         """A stored value with every field in it, so that it depends on no default."""
         if not self.traits.has_defaults:
             return stored
@@ -290,7 +321,7 @@ class ValueType:
         value = self.fetch(stored, purpose)
         if not purpose.lacks_default:
             return stored
-        completed = encode(self.root.lower(value, ENCODE))
+        completed = encode(self.root.lower(value, encoding))
         return completed if self.can_fetch(completed) else stored
 
     def is_misread(self, stored: Any) -> bool:

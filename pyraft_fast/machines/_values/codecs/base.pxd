@@ -15,7 +15,7 @@ cdef class Codec:
 @cython.final
 cdef class Checked(Codec):
     cdef readonly Codec inner
-    cdef readonly object check
+    cdef readonly object check, legacy_check
 
 
 cpdef shaped_like(value, list items)

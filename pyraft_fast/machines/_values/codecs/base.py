@@ -17,6 +17,7 @@ from pyraft_fast.machines._values.plain import (
     rank,
 )
 from pyraft_fast.machines._values.purpose import (
+    LEGACY_STORE,
     STORE,
     Purpose,
 )
@@ -67,7 +68,8 @@ class Codec:
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
         """A value of another class, such as a dict for a dataclass, counts as what it reads as."""
         if purpose.is_strict:
-            return self.lower(self.lift(decode(encode(value)), STORE), purpose)
+            strictly = LEGACY_STORE if purpose.is_legacy else STORE
+            return self.lower(self.lift(decode(encode(value)), strictly), purpose)
         return plain(value) if purpose.is_local else value
 
 
@@ -83,14 +85,18 @@ def _reachable(codec: Codec, seen: set[Codec], found: list[Codec]) -> list[Codec
 class Checked(Codec):
     """A type with constraints. For an argument, `check` may return another value."""
 
-    def __init__(self, inner: Codec, check: Callable[[Any], Any]) -> None:
+    def __init__(
+        self, inner: Codec, check: Callable[[Any], Any], legacy_check: Callable[[Any], Any]
+    ) -> None:
         Codec.__init__(self)
-        self.bare, self.inner, self.check = inner.bare, inner, check
+        self.bare, self.inner = inner.bare, inner
+        self.check, self.legacy_check = check, legacy_check
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         data = self.inner.lower(value, purpose)
         if purpose.has_limits:
-            self.check(value)
+            check = self.legacy_check if purpose.is_legacy else self.check
+            check(value)
         return data
 
     def lift(self, data: Any, purpose: Purpose) -> Any:

@@ -45,13 +45,19 @@ class Choice(Codec):
         for member in members:
             if isinstance(member, RecordCodec):
                 self._classes[member.cls] = member
-            is_array = isinstance(member, RecordCodec) and member.is_array
-            is_array = is_array or isinstance(member, ItemsCodec | TupleCodec)
-            is_scalar = isinstance(member, Scalar)
-            (self._scalars if is_scalar else self._arrays if is_array else self.maps).append(member)
+            self._alike(member).append(member)
         for alike in (self._arrays, self.maps):
-            for member in alike if len(alike) > 1 else ():
-                self._add_tag(member, names.get(member))
+            if len(alike) > 1:
+                for member in alike:
+                    self._add_tag(member, names.get(member))
+
+    def _alike(self, member: Codec) -> list[Any]:
+        """The alternatives whose data have the same form as this one's."""
+        if isinstance(member, Scalar):
+            return self._scalars
+        if isinstance(member, RecordCodec):
+            return self._arrays if member.is_array else self.maps
+        return self._arrays if isinstance(member, ItemsCodec | TupleCodec) else self.maps
 
     def _add_tag(self, member: Any, name: str | None) -> None:
         if not isinstance(member, RecordCodec) or (
@@ -74,14 +80,16 @@ class Choice(Codec):
         return self.lower_unlisted(value, purpose)
 
     def lower_unlisted(self, value: Any, purpose: Purpose) -> Any:
-        """The same for a value that is none of the records."""
+        """Lower a value that is none of the records."""
         if self.tags and models.is_record(type(value)):
             raise TypeError(f"{type(value).__name__} is not a member of the declared union")
         codec = self.member(value)
         return self._tagged(codec, codec.lower(value, purpose), None)
 
     def fits(self, value: Any) -> bool:
-        for codec in () if self.is_foreign else self.members:  # noqa: SIM110
+        if self.is_foreign:
+            return False
+        for codec in self.members:  # noqa: SIM110
             if codec.fits(value):
                 return True
         return False
@@ -101,12 +109,14 @@ class Choice(Codec):
         else:
             is_map = type(data) is dict or isinstance(data, abc.Mapping)
             alike = self.maps if is_map else self._scalars
-        if len(alike) < 2:
-            return (alike or self.members)[0]
+        if not alike:
+            return self.members[0]  # which says what is wrong
+        if len(alike) == 1:
+            return alike[0]  # type: ignore[no-any-return]
         for member in alike:
             if self.tags[member].items() <= member.by_name(data).items():
                 return member  # type: ignore[no-any-return]
-        tags = " or ".join([to_json(self.tags[member])[1:-1] for member in alike])
+        tags = " or ".join([to_json(self.tags[member]).strip("{}") for member in alike])
         raise ValidationError(f"the object must name its class with {tags}")
 
     def lift(self, data: Any, purpose: Purpose) -> Any:

@@ -10,6 +10,7 @@ from typing import Any, Final
 from msgspec import ValidationError
 from msgspec import inspect as kinds
 
+from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.codecs.base import (
     LISTED,
     SEQUENCES,
@@ -40,10 +41,11 @@ NULL_LIKE: Final = re.compile(r"\\*null")
 class ItemsCodec(Codec):
     """A list, a set, or a tuple of any length."""
 
-    def __init__(self, cls: Any, item: Codec) -> None:
+    def __init__(self, cls: Any, item: Codec, is_abstract: bool = False) -> None:
         Codec.__init__(self)
         self.cls, self.item, self._item = cls, item.bare, item
         self.is_mutable = cls in (list, set, deque)
+        self._is_abstract = is_abstract  # a `Sequence`, which a tuple fits too
 
     def children(self) -> abc.Iterable[Codec]:
         return (self.item,)
@@ -55,6 +57,8 @@ class ItemsCodec(Codec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if type(value) is not list and not isinstance(value, (*LISTED, deque)):
             return self.lower_other(value, purpose)
+        if self._is_abstract and type(value) is not list and (purpose.is_strict or purpose.is_call):
+            notices.warn_as_plain(type(value).__name__, "Sequence or Collection")
         items: list[Any] = []
         try:
             for item in value:
@@ -80,12 +84,20 @@ class ItemsCodec(Codec):
                 items.append(self._item.lift(item, purpose))
         except ValidationError as error:
             raise inside(error, f"[{len(items)}]") from None
-        made = items if self.cls is list else self.cls(items)
-        if len(made) < len(items) and purpose.is_stored and not isinstance(self.item, Scalar):
-            is_merged = len({*map(encode, data)}) > len(made) and not purpose.is_strict
-            if is_merged or purpose.has_unknown:
-                raise ValidationError(f"elements of a set {MERGED}")
-        return made
+        if self.cls is list:
+            return items
+        container = self.cls(items)
+        if len(container) < len(items) and self._has_merged(data, container, purpose):
+            raise ValidationError(f"elements of a set {MERGED}")
+        return container
+
+    def _has_merged(self, data: Any, container: Any, purpose: Purpose) -> bool:
+        """Whether stored elements that differ have become equal."""
+        if not purpose.is_stored or isinstance(self.item, Scalar):
+            return False
+        if purpose.has_unknown:
+            return True
+        return not purpose.is_strict and len({*map(encode, data)}) > len(container)
 
 
 class TupleCodec(Codec):
@@ -194,15 +206,15 @@ class MapCodec(Codec):
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if not isinstance(data, dict):
             raise unexpected("object", data)
-        made = {}
+        items = {}
         try:
             for key, item in data.items():
-                made[self._lift_key(key, purpose)] = self._item.lift(item, purpose)
+                items[self._lift_key(key, purpose)] = self._item.lift(item, purpose)
         except ValidationError as error:
             raise inside(error, "[...]") from None
-        if self._has_parts and len(made) < len(data) and purpose.is_stored:
+        if self._has_parts and len(items) < len(data) and purpose.is_stored:
             raise ValidationError(f"keys of a dict {MERGED}")
-        return made
+        return items
 
     def _lift_key(self, key: Any, purpose: Purpose) -> Any:
         if type(key) is str and self._has_parts and key.startswith(("[", "{")):

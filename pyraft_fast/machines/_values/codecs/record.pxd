@@ -17,10 +17,10 @@ cdef class Slot:
 cdef class RecordCodec(Codec):
     cdef readonly object cls, fields
     cdef public dict tag
-    cdef public bint is_array, is_recursive, shows_itself, has_extras
+    cdef public bint is_array, is_recursive, shows_itself, has_extras, may_omit
     cdef public object post_init
     cdef object _rebuild, _class
-    cdef bint _is_model, _is_open, _is_renamed, _takes_any_field
+    cdef bint _is_model, _is_open, _is_renamed, _takes_any_field, _takes_init_vars
     cdef set _known
     cdef list _slots
     cdef readonly dict stored_names
@@ -29,9 +29,10 @@ cdef class RecordCodec(Codec):
 
     @cython.locals(slot=Slot, at=Py_ssize_t, items=list, data=dict, is_short=bint)
     cdef _lower_fields(self, value, Purpose purpose)
+    cdef _check_whole(self, value, dict data, Purpose purpose)
     @cython.locals(slot=Slot, at=Py_ssize_t, items=list)
     cpdef bint fits(self, value) except -1
-    @cython.locals(slot=Slot, given=dict, items=list)
+    @cython.locals(slot=Slot, entries=dict, items=list)
     cdef list _items_of(self, value)
-    @cython.locals(slot=Slot, at=Py_ssize_t, items=list, given=dict, fields=dict, known=Py_ssize_t)
+    @cython.locals(slot=Slot, at=Py_ssize_t, items=list, entries=dict, fields=dict, known=Py_ssize_t)
     cdef dict _lift_fields(self, data, Purpose purpose)

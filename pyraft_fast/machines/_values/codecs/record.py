@@ -19,12 +19,9 @@ from pyraft_fast.machines._values.codecs.base import (
     unexpected,
 )
 from pyraft_fast.machines._values.plain import (
-    decode,
     descend,
-    encode,
 )
 from pyraft_fast.machines._values.purpose import (
-    STORE,
     Purpose,
 )
 
@@ -52,6 +49,8 @@ class RecordCodec(Codec):
         self._takes_any_field = self._is_model and cls.model_config.get("extra") == "allow"
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
+        self.may_omit = False  # `omit` has to see the fields
+        self._takes_init_vars = records.takes_init_vars(cls)
         self.post_init: Any = None
         self.checks, self._is_open = records.checks_of(cls), records.takes_attributes(cls)
         self.set_fields([])
@@ -64,7 +63,9 @@ class RecordCodec(Codec):
         self._known = {TAG, GIVEN, *self.tag, *[field.stored_name for field, _ in fields]}
         self._blank = dict.fromkeys(self._names)
         self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
-        self.stored_names = {one.own_name: one.stored_name for one, _ in fields if one.own_name}
+        self.stored_names = {
+            field.own_name: field.stored_name for field, _ in fields if field.own_name
+        }
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]
@@ -99,42 +100,47 @@ class RecordCodec(Codec):
         return any(getattr(codec, "stored_names", None) for codec in self.walk(set()))
 
     def _lower_to_stored_names(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
-        """Only the sender can rename them. To the receiver, `fee` may be a removed field."""
-        given = records.fields_in(value)
-        given = self._with_stored_names(given if isinstance(value, dict) else self.tag | given)
+        """Rename the fields before they are sent. To the receiver, `fee` may be a removed field."""
+        entries = records.fields_in(value)
+        entries = self._with_stored_names(
+            entries if isinstance(value, dict) else self.tag | entries
+        )
         for slot in self._slots:
-            if slot.stored_name in given:
-                given[slot.stored_name] = slot.codec.lower(given[slot.stored_name], purpose)
-        return given
+            if slot.stored_name in entries:
+                entries[slot.stored_name] = slot.codec.lower(entries[slot.stored_name], purpose)
+        return entries
 
     def _lower_by_position(self, value: Any, purpose: Purpose) -> tuple[Any, ...]:
         """The items of a tuple, or of another NamedTuple unless its fields are in another order."""
-        for given, own in zip(getattr(value, "_fields", ()), self._names, strict=False):
-            if given != own and (given in self._names or own in value._fields):
+        for name, own in zip(getattr(value, "_fields", ()), self._names, strict=False):
+            if name != own and (name in self._names or own in value._fields):
                 raise TypeError(
-                    f"this {type(value).__name__} has {given!r}, where the declared "
+                    f"this {type(value).__name__} has {name!r}, where the declared "
                     f"{self.cls.__name__} has {own!r}: make one of the declared class from it"
                 )
-        pairs = zip(() if self.tag else self._slots, value, strict=False)
+        if self.tag:
+            return tuple(value)
+        pairs = zip(self._slots, value, strict=False)
         items = [slot.codec.lower(item, purpose) for slot, item in pairs]
         return (*items, *value[len(items) :])
 
     def _lower_by_name(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
         """The fields of a dict or of another class, such as an earlier version of this one."""
-        given, lacking = records.fields_in(value), []
-        unused = {*given} - {*self.tag, TAG}
+        entries, lacking = records.fields_in(value), []
+        unused = {*entries} - {*self.tag, TAG}
         if hasattr(value, "__dict__") and not isinstance(value, dict):  # as after `old.due = 5`
-            added = records.own_attributes(value) - given.keys()
+            added = records.own_attributes(value) - entries.keys()
             for slot in self._slots:
-                if slot.name in added and slot.stored_name not in given:
-                    given[slot.stored_name] = getattr(value, slot.name)
+                if slot.name in added and slot.stored_name not in entries:
+                    entries[slot.stored_name] = getattr(value, slot.name)
                     unused.add(slot.stored_name)
         for slot in self._slots:
             names = unused & {slot.stored_name, slot.shown_name}
-            lacking += [] if names else [slot.name]
+            if not names:
+                lacking.append(slot.name)
             unused -= names
             try:
-                given |= {name: slot.codec.lower(given[name], purpose) for name in names}
+                entries |= {name: slot.codec.lower(entries[name], purpose) for name in names}
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
         if unused and lacking and not self.has_extras:
@@ -144,17 +150,19 @@ class RecordCodec(Codec):
             )
         if unused and not self.has_extras:
             notices.warn_undeclared(self.cls, unused)
-        return given
+        return entries
 
     def lower_fields(self, value: Any, purpose: Purpose) -> Any:
-        """The same for a value that has the right class."""
+        """Lower a value that has the right class."""
         return self._lower_fields(value, purpose)
 
     def _lower_fields(self, value: Any, purpose: Purpose) -> Any:
         data, is_short, items = self.tag.copy(), False, self._items_of(value)
+        if self.may_omit and not purpose.is_legacy:
+            self.omit(value, items, purpose)
         for at, slot in enumerate(self._slots):
             if items[at] is UNSET:
-                is_short = is_short or slot.field.is_required or slot.field.has_default
+                is_short = is_short or slot.field.has_default or _is_required(slot.field, purpose)
                 continue
             if purpose.is_key and not slot.field.is_compared:
                 continue
@@ -163,21 +171,28 @@ class RecordCodec(Codec):
                 data[name] = slot.codec.lower(items[at], purpose)
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
-        if self.checks and purpose.is_strict:
-            for check in self.checks:
-                check(value)
-        is_kept = purpose.is_strict or purpose.is_call
-        if self._class is dict and is_kept and len(value) > len(data):
-            notices.warn_undeclared(self.cls, value.keys() - self._blank.keys())
-        elif self._is_open and is_kept and len(value.__dict__) > len(self._slots):
-            notices.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
+        if purpose.is_strict or purpose.is_call:
+            self._check_whole(value, data, purpose)
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default
-            return self.lower(self.lift(decode(encode(data)), STORE), purpose)
+            return Codec.lower_other(self, data, purpose)
         if purpose.carrier is not None:
             purpose.carrier.lowered(self, value, data)
         return tuple(data.values()) if self.is_array else data
+
+    def _check_whole(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
+        """Refuse a record that would come back changed, or warn about what is left behind."""
+        if purpose.is_strict:
+            for check in self.checks:
+                check(value)
+        if self._class is dict and len(value) > len(data):
+            notices.warn_undeclared(self.cls, value.keys() - self._blank.keys())
+        elif self._is_open and len(value.__dict__) > len(self._slots):
+            notices.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
+
+    def omit(self, value: Any, items: list[Any], purpose: Purpose) -> None:
+        """Put UNSET in place of the items that only stand for a field that was left out."""
 
     def fits(self, value: Any) -> bool:
         if type(value) is not self._class or self.has_extras or self.is_recursive:
@@ -196,9 +211,9 @@ class RecordCodec(Codec):
         """The values of an instance's fields, with UNSET for those that it lacks."""
         if not (self._is_model or self._class is dict):
             return [getattr(value, slot.name, UNSET) for slot in self._slots]
-        given = value.__dict__ if self._is_model else value
-        items = values_in_order(given, self._names)  # quicker than looking them up
-        return [given.get(name, UNSET) for name in self._names] if items is None else items
+        entries = value.__dict__ if self._is_model else value
+        items = values_in_order(entries, self._names)  # quicker than looking them up
+        return [entries.get(name, UNSET) for name in self._names] if items is None else items
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
         """Add what a model has besides its fields."""
@@ -227,36 +242,43 @@ class RecordCodec(Codec):
         if purpose.is_argument:
             return self.lift_argument(data, purpose)
         fields = self._lift_fields(data, purpose)
-        made = fields if self._rebuild is None else self._rebuild(fields)
+        record = fields if self._rebuild is None else self._rebuild(fields)
         if purpose.is_strict and self.post_init is not None:
-            records.check_struct(made)
+            records.check_struct(record)
         if purpose.carrier is not None:
             # `_lift_fields` reuses only the data that have exactly the known fields.
-            purpose.carrier.lifted(self, made, {} if fields is data else self.unknown_in(data))
-        return self.lift_extras(made, data) if self.has_extras or purpose.is_call else made
+            purpose.carrier.lifted(self, record, {} if fields is data else self.unknown_in(data))
+        return self.lift_extras(record, data) if self.has_extras or purpose.is_call else record
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
-        """The same for an argument, which the class may refuse."""
-        made, given = self.make(self.lift_fields(data, purpose)), self.by_name(data)
+        """Lift an argument, which the class may refuse."""
+        record, entries = self.make(self.lift_fields(data, purpose)), self.by_name(data)
         if purpose.is_text:
             notices.warn_unconverted(self.cls)
         for name, tag in self.tag.items():
-            if given.get(name, tag) != tag:
-                raise ValidationError(f"Invalid value {given[name]!r:.100} - at `$.{name}`")
+            if entries.get(name, tag) != tag:
+                raise ValidationError(f"Invalid value {entries[name]!r:.100} - at `$.{name}`")
         if getattr(getattr(self.cls, "__struct_config__", None), "forbid_unknown_fields", False):
             known = {*self.tag, *self.stored_names, *[slot.stored_name for slot in self._slots]}
-            for name in given.keys() - known:
+            for name in entries.keys() - known:
                 raise ValidationError(f"Object contains unknown field `{name}`")
         if self.post_init is not None:
             try:
-                self.post_init(made if purpose.is_text else copy.deepcopy(made))
+                self._run_hook(record, entries, purpose)
             except TypeError as error:
                 raise ValidationError(str(error)) from None
-        return made
+        return record
 
-    def lift_extras(self, made: Any, data: dict[str, Any]) -> Any:
+    def _run_hook(self, record: Any, data: dict[str, Any], purpose: Purpose) -> None:
+        """Let the hook complete a Redis client's argument, or check a copy of a Python caller's."""
+        if purpose.is_legacy or not self._takes_init_vars:
+            self.post_init(record if purpose.is_text else copy.deepcopy(record))
+        elif purpose.is_text:  # a Python caller's `InitVar` is gone once its hook has run
+            self.post_init(record, *records.init_vars_in(self.cls, data))
+
+    def lift_extras(self, record: Any, data: dict[str, Any]) -> Any:
         """Complete a model with what it has besides its fields."""
-        return made
+        return record
 
     def make(self, fields: dict[str, Any]) -> Any:
         """An instance that takes over these fields."""
@@ -267,15 +289,15 @@ class RecordCodec(Codec):
         return self._lift_fields(data, purpose)
 
     def _lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
-        given = data if type(data) is dict and not self.is_array else self.by_name(data)
+        entries = data if type(data) is dict and not self.is_array else self.by_name(data)
         # Stored data were decoded for this pass alone, so a dict with the right keys is reused.
         may_keep = purpose.is_stored and not self._is_renamed
         if self.stored_names and (purpose.is_strict or purpose.is_text):
-            given = self._with_stored_names(given, purpose.is_text)
-        fields, items = given, values_in_order(given, self._names) if may_keep else None
+            entries = self._with_stored_names(entries, purpose.is_text)
+        fields, items = entries, values_in_order(entries, self._names) if may_keep else None
         if items is None:
             fields = self._blank.copy()
-            items = [given.get(slot.stored_name, UNSET) for slot in self._slots]
+            items = [entries.get(slot.stored_name, UNSET) for slot in self._slots]
         known = len(self.tag)
         for at, slot in enumerate(self._slots):
             if items[at] is UNSET:
@@ -285,26 +307,31 @@ class RecordCodec(Codec):
                 value = slot.codec.lift(items[at], purpose)
             except ValidationError as error:
                 raise inside(error, f".{slot.stored_name}") from None
-            if value is not items[at] or fields is not given:
+            if value is not items[at] or fields is not entries:
                 fields[slot.name] = value
             known += 1
         if len(data) > known and purpose.takes_notes and not self._takes_any_field:
-            purpose.has_unknown |= len(data) > known + (TAG in given) + (GIVEN in given)
+            purpose.has_unknown |= len(data) > known + (TAG in entries) + (GIVEN in entries)
         return fields
 
-    def _with_stored_names(self, given: dict[str, Any], is_text: bool = False) -> dict[str, Any]:
+    def _with_stored_names(self, entries: dict[str, Any], is_text: bool = False) -> dict[str, Any]:
         """JSON, and a dict in place of an instance, may have the class's own names."""
         taken = {slot.stored_name for slot in self._slots}
-        if not (is_text or given.keys() & (self.stored_names.keys() - taken)):
-            return given
-        return {self.stored_names.get(name, name): item for name, item in given.items()}
+        if not (is_text or entries.keys() & (self.stored_names.keys() - taken)):
+            return entries
+        return {self.stored_names.get(name, name): item for name, item in entries.items()}
 
 
-def _fill(fields: dict[str, Any], field: Any, purpose: Purpose) -> None:
+def _is_required(field: records.RecordField, purpose: Purpose) -> bool:
+    return field.is_required or (purpose.is_legacy and field.was_required)
+
+
+def _fill(fields: dict[str, Any], field: records.RecordField, purpose: Purpose) -> None:
+    """Give a field that the data lack its default. Raises ValidationError if it has none."""
     if purpose.takes_notes:
         purpose.lacks_default |= field.has_default
         purpose.lacks_generated |= field.is_generated
-    if field.is_required or (field.is_generated and purpose.is_probe):
+    if _is_required(field, purpose) or (field.is_generated and purpose.is_probe):
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
     if purpose.is_answer and field.has_default:
         notices.warn_lacking(field.name)

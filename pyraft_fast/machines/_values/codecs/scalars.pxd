@@ -13,11 +13,16 @@ cdef class Scalar(Codec):
     cdef frozenset _classes
     cdef object _first, _decode, _decode_strictly
 
-    @cython.locals(is_own=bint)
-    cpdef lower(self, value, Purpose purpose)
+    cdef _lower_undeclared(self, value, Purpose purpose)
+    cdef _spelled(self, value, Purpose purpose)
+    cdef _spelled_datetime(self, value, Purpose purpose)
+    cdef _check_readable(self, value, data, Purpose purpose)
+    cdef _lift_text(self, str text, Purpose purpose)
 
 
 @cython.final
 cdef class Anything(Scalar):
+    cdef readonly bint warns
+
     cdef lower_part(self, value, Purpose purpose)
     cpdef lower_parts(self, value, Purpose purpose)

@@ -27,9 +27,6 @@ from pyraft_fast.machines._values.plain import (
     plain,
 )
 from pyraft_fast.machines._values.purpose import (
-    ANSWER,
-    ENCODE,
-    KEY,
     Purpose,
 )
 
@@ -83,51 +80,82 @@ class Scalar(Codec):
         return any([isinstance(info, wanted) for info in self.infos])  # noqa: C419
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
-        kind, data = type(value), value
+        kind = type(value)
         if kind is self._first:
             return value
-        is_own = kind in self._classes
-        if is_own and purpose.is_local:
+        if kind not in self._classes:
+            return self._lower_undeclared(value, purpose)
+        if purpose.is_local:
             return value
-        if kind is float or (kind is int and self.hint is float):
-            data, is_own = value + 0.0 if purpose.is_key else value, float in self._classes
-            if purpose.is_key and int in self._classes and data.is_integer():  # 1.0 equals 1
-                return int(data)
-        elif isinstance(value, datetime):
-            if value.tzinfo is not None and value.tzinfo is not UTC and datetime in self._classes:
-                data = leaves.lower_datetime(value, purpose.has_zones, purpose.is_key)
-                is_own = False  # its zone must be one that can be looked up
-            elif value.fold and value.tzinfo is None and purpose.has_folds and is_own:
-                data = value.isoformat(leaves.FOLDED)
-        elif isinstance(value, Decimal):
-            if value.is_nan() and not purpose.is_answer:
-                raise TypeError(DECIMAL_NAN)
-            data = leaves.without_zeros(value) if purpose.is_key else value
-        elif kind is str or kind is int:
-            is_own = is_own or value in self._members
-            if kind is str and not is_own and purpose.is_call and bytes in self._classes:
-                return value.encode("utf-8", "surrogateescape")  # or it would pass for base64
-        elif kind in BUFFERS and bytes in self._classes:
-            return bytes(value)  # or it would arrive as base64
-        elif kind is time:
-            leaves.check_time(value)
-        elif (
-            not is_own and isinstance(value, Enum) and (purpose.is_strict or not purpose.is_stored)
-        ):
+        data = self._spelled(value, purpose)
+        if kind is datetime and purpose.is_strict and data is not value:
+            self._check_readable(value, data, purpose)  # its zone may be unknown
+        return data
+
+    def _lower_undeclared(self, value: Any, purpose: Purpose) -> Any:
+        """Lower a value whose class the type does not name."""
+        kind = type(value)
+        if kind is int and self.hint is float:
+            return value + 0.0 if purpose.is_key else value
+        if (kind is str or kind is int) and value in self._members:
+            return value
+        if bytes in self._classes:  # these would pass for base64
+            if kind is str and purpose.is_call:
+                return value.encode("utf-8", "surrogateescape")
+            if kind in BUFFERS:
+                return bytes(value)
+        if not purpose.is_legacy and (standard := leaves.standard(value)) is not value:
+            return self.lower(standard, purpose)
+        if isinstance(value, Enum) and (purpose.is_strict or not purpose.is_stored):
             data = leaves.own_member(value, self._classes)
-        if purpose.is_strict and not is_own:
-            back = self.lift(decode(encode(data)), purpose)
-            if type(back) is Decimal and back.is_nan():  # from a float or a text
-                raise TypeError(DECIMAL_NAN)
-            if type(back) is str and not isinstance(value, str):
-                notices.warn_as_text(kind.__name__)
+        else:
+            data = self._spelled(value, purpose)
+        if purpose.is_strict:
+            self._check_readable(value, data, purpose)
         return plain(data) if purpose.is_local else data
 
+    def _spelled(self, value: Any, purpose: Purpose) -> Any:
+        """The data of a float, time or decimal. Other values are their own data."""
+        if type(value) is float:
+            if not purpose.is_key:
+                return value
+            if int in self._classes and value.is_integer():  # 1.0 equals 1
+                return int(value)
+            return value + 0.0  # and -0.0 equals 0.0
+        if isinstance(value, datetime):
+            return self._spelled_datetime(value, purpose)
+        if isinstance(value, Decimal):
+            if value.is_nan() and not purpose.is_answer:
+                raise TypeError(DECIMAL_NAN)
+            return leaves.without_zeros(value) if purpose.is_key else value
+        if type(value) is time:
+            leaves.check_time(value)
+        return value
+
+    def _spelled_datetime(self, value: Any, purpose: Purpose) -> Any:
+        if value.tzinfo is UTC or datetime not in self._classes:
+            return value
+        if value.tzinfo is not None:
+            return leaves.lower_datetime(value, purpose)
+        if value.fold and purpose.has_folds and type(value) is datetime:
+            return value.isoformat(leaves.FOLDED)
+        return value
+
+    def _check_readable(self, value: Any, data: Any, purpose: Purpose) -> None:
+        """Raise ValidationError or TypeError unless the data of a value fit this type."""
+        back = self.lift(decode(encode(data)), purpose)
+        if type(back) is Decimal and back.is_nan():  # from a float or a text
+            raise TypeError(DECIMAL_NAN)
+        if type(back) is str and not isinstance(value, str):
+            notices.warn_as_text(type(value).__name__)
+
     def fits(self, value: Any) -> bool:
+        if self.is_foreign:
+            return False
         kind = type(value)
-        is_own = kind is self._first or kind in self._classes
-        is_own = is_own or (kind is str and type(self._members.get(value)) is str)
-        return is_own and not self.is_foreign
+        if kind is self._first or kind in self._classes:
+            return True
+        return kind is str and type(self._members.get(value)) is str
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         kind = type(data)
@@ -135,30 +163,40 @@ class Scalar(Codec):
             return data
         if (kind is str or kind is int) and data in self._members:
             return self._members[data]
-        if kind is str:
-            if datetime in self._classes:
-                if purpose.has_zones and data.endswith("]"):
-                    return leaves.lift_zoned(data)
-                if data[10:11] == leaves.FOLDED and not purpose.is_text:
-                    return leaves.lift_folded(self._decode(encode(data)))
-            if purpose.is_answer and bytes in self._classes:  # it came over a connection
-                return data.encode("utf-8", "surrogateescape")
-            if Decimal in self._classes and not purpose.is_text:
-                # In `Decimal | float`, msgspec would make a float of "19.90". But a connection
-                # turns an `int` into text too.
-                is_int = not purpose.is_stored and int in self._classes
-                if DECIMAL.fullmatch(data) and not (is_int and data.lstrip("-").isdigit()):
-                    return Decimal(data)
-        if purpose.is_stored:
-            value = (self._decode_strictly if purpose.is_strict else self._decode)(encode(data))
-            if purpose.takes_notes and isinstance(value, Enum) and value.value != data:
-                purpose.has_fallback = True  # from its `_missing_`
+        if kind is str and (value := self._lift_text(data, purpose)) is not None:
             return value
-        return msgspec.convert(data, self.hint, strict=False)
+        if not purpose.is_stored:
+            return msgspec.convert(data, self.hint, strict=False)
+        decoder = self._decode_strictly if purpose.is_strict else self._decode
+        value = decoder(encode(data))
+        if self._members and purpose.takes_notes and isinstance(value, Enum):
+            purpose.has_fallback |= value.value != data  # from its `_missing_`
+        return value
+
+    def _lift_text(self, text: str, purpose: Purpose) -> Any:
+        """The value of a text that msgspec would misread, or None."""
+        if datetime in self._classes:
+            if purpose.has_zones and text.endswith("]"):
+                return leaves.lift_zoned(text, purpose)
+            if text[10:11] == leaves.FOLDED and not purpose.is_text:
+                return leaves.lift_folded(self._decode(encode(text)))
+        if purpose.is_answer and bytes in self._classes:  # it came over a connection
+            return text.encode("utf-8", "surrogateescape")
+        if Decimal in self._classes and not purpose.is_text:
+            # In `Decimal | float`, msgspec would make a float of "19.90". But a connection turns
+            # an `int` into text too.
+            may_be_int = not purpose.is_stored and int in self._classes
+            if DECIMAL.fullmatch(text) and not (may_be_int and text.lstrip("-").isdigit()):
+                return Decimal(text)
+        return None
 
 
 class Anything(Scalar):
-    """Any. It holds plain data."""
+    """Any. It holds plain data, and with `warns`, says so when it gets anything else."""
+
+    def __init__(self, warns: bool = True) -> None:
+        Scalar.__init__(self, Any)
+        self.warns = warns
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         data = self.lower_part(value, purpose)
@@ -171,25 +209,36 @@ class Anything(Scalar):
         kind = type(value)
         if kind is str or kind is int or kind is bool or value is None:
             return value
+        if not (kind is dict or kind is list or kind is float or purpose.is_legacy):
+            value = leaves.standard(value)
+            if self.warns and (purpose.is_strict or purpose.is_call):
+                _warn_unless_plain(value, purpose)
         if isinstance(value, LISTED) or isinstance(value, abc.Mapping):  # noqa: SIM101
             return descend(self.lower_parts, value, purpose)
         if kind in BUFFERS:
             return bytes(value)
         if isinstance(value, float | Decimal):
-            return Scalar.lower(self, value, KEY if purpose.is_key else _lenient(purpose))
+            return self._spelled(value, purpose)
         if purpose.is_shown and models.has_own_output(kind):
             return models.output_of(value)
         return value
 
     def lower_parts(self, value: Any, purpose: Purpose) -> Any:
-        """The same for a container."""
+        """Lower the parts of a container."""
         if isinstance(value, LISTED):
             return shaped_like(value, [self.lower_part(item, purpose) for item in value])
-        return {key: self.lower_part(item, purpose) for key, item in value.items()}
+        data = {}
+        for key, item in value.items():
+            name = key if type(key) is str or purpose.is_legacy else leaves.standard(key)
+            data[name] = self.lower_part(item, purpose)
+        return data
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         return data
 
 
-def _lenient(purpose: Purpose) -> Purpose:
-    return ANSWER if purpose.is_answer else ENCODE
+def _warn_unless_plain(value: Any, purpose: Purpose) -> None:
+    if isinstance(value, datetime) and value.tzinfo is not None and purpose.is_stored:
+        return  # msgpack has a type for it
+    if not isinstance(value, (str, int, float, bytes, *BUFFERS, list, abc.Mapping)):
+        notices.warn_as_plain(type(value).__name__, "Any")

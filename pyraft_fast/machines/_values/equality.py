@@ -1,0 +1,46 @@
+"""Tells whether a value has come back as it went in, where `==` alone cannot."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import deque
+from collections.abc import Mapping
+from typing import Any, Final
+
+from pyraft_fast.machines._values import models, records
+
+PLAIN: Final = (str, bytes, int, float, list, tuple, dict)
+
+
+def is_same(value: Any, back: Any, may_parse: bool = False) -> bool:
+    """Like `==`, but NaN equals itself, and objects without `__eq__` count by their attributes.
+
+    With `may_parse`, plain data may come back as another class, as "/srv" does for a `Path`.
+    """
+    if value is back:
+        return True
+    if isinstance(value, Mapping) and isinstance(back, Mapping):
+        return is_same([*value.items()], [*back.items()], may_parse) or value == back
+    if type(value) is not type(back):
+        return (may_parse and type(value) in PLAIN) or bool(value == back)
+    if isinstance(value, list | tuple | deque):
+        pairs = zip(value, back, strict=False)
+        return len(value) == len(back) and all(is_same(*pair, may_parse) for pair in pairs)
+    if models.is_model(type(value)) or dataclasses.is_dataclass(value):
+        return is_same(records.fields_in(value), records.fields_in(back))
+    if not is_comparable(value):
+        return is_same(_attributes(value), _attributes(back))
+    if hasattr(value, "tolist"):  # the `==` of numpy's arrays gives an array
+        return is_same(value.tolist(), back.tolist())
+    return bool(value == back or (value != value and back != back))
+
+
+def _attributes(value: Any) -> dict[str, Any]:
+    if not hasattr(value, "__dict__"):
+        return {}
+    return {name: getattr(value, name) for name in sorted(records.own_attributes(value))}
+
+
+def is_comparable(value: Any) -> bool:
+    """Whether a value's class has an `==` of its own."""
+    return any("__eq__" in vars(cls) for cls in type(value).__mro__[:-1])

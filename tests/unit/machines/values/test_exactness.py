@@ -1,0 +1,281 @@
+"""A value that fits its type comes back equal. One that cannot is refused, and never changed."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable, Sequence
+from dataclasses import InitVar, dataclass
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from itertools import count
+from typing import Annotated, Any
+from zoneinfo import ZoneInfo
+
+import attrs
+import numpy
+import pydantic
+import pydantic_core
+import pytest
+from msgspec import ValidationError
+from pydantic import BaseModel, Field, SecretStr, create_model
+from pydantic_core import core_schema
+from typing_extensions import NotRequired, TypedDict
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._values import notices
+from pyraft_fast.machines._values.arguments import ArgumentIntake
+from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.value_type import ValueType
+
+
+def form_of(kind: Any) -> ValueType:
+    return ValueType(kind, "test", annotated=kind)
+
+
+def stored(kind: Any, value: Any) -> Any:
+    form = form_of(kind)
+    return form.fetch(form.keep(value, has_limits=True))
+
+
+def sent(kind: Any, value: Any) -> Any:
+    form = ValueType(kind, "test", annotated=kind, is_argument=True)
+    word = decode(encode(form.plain(value)))
+    return form.read(ArgumentIntake(form, "value").prepare(word, True), True)
+
+
+def answered(kind: Any, value: Any) -> Any:
+    form = form_of(kind)
+    return form.take(form.reply(value, True))
+
+
+WAYS = stored, sent, answered
+
+
+def subclass(base: type) -> Any:
+    return type("Special", (base,), {"__str__": lambda self: "another text"})
+
+
+def model(kind: Any, default: Any = ..., **config: Any) -> Any:
+    return create_model("Holder", value=(kind, default), __config__=config)
+
+
+class Address(TypedDict):
+    city: str
+    floor: NotRequired[int]
+
+
+class Tax(Enum):
+    FULL = Decimal("0.19")
+
+
+@dataclass
+class Name:
+    typed: InitVar[str]
+    folded: str = ""
+
+    def __post_init__(self, typed: str) -> None:
+        self.folded = typed.lower()
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (float, numpy.mean([1, 2])), (int, numpy.int64(3)), (bool, numpy.bool_(True)),
+        (list[float | None], [numpy.float32(0.5)]), (dict[str, int], {numpy.str_("a"): 1}),
+        (Any, {subclass(str)("mean"): numpy.float64(1.5)}), (str, subclass(str)("a")),
+        (bytes, subclass(bytes)(b"a")), (Decimal, subclass(Decimal)("1.50")),
+        (date, subclass(date)(2027, 1, 5)), (timedelta, subclass(timedelta)(3)),
+        (datetime, subclass(datetime)(2027, 1, 5, 9, tzinfo=ZoneInfo("Asia/Kolkata"))),
+        (Address, {"city": "Oslo"}), (Tax, Tax.FULL), (Tax | None, Tax.FULL), (Name, Name("A")),
+    ],
+)  # fmt: skip
+def test_an_everyday_value_comes_back_equal(kind: Any, value: Any) -> None:
+    assert [way(kind, value) for way in WAYS] == [value] * 3
+
+
+@pytest.mark.parametrize("base", [str, float])
+def test_a_subclass_with_data_of_its_own_is_refused(base: type) -> None:
+    value = subclass(base)(1)
+    value.unit = "km"
+    for way in WAYS:
+        with pytest.raises((TypeError, ValidationError)):
+            way(base, value)
+
+
+@pytest.mark.parametrize(("kind", "value"), [(Address, {"city": "Oslo"}), (Tax, Tax.FULL)])
+def test_earlier_levels_store_nothing_that_their_release_cannot_read(kind, value) -> None:
+    with pytest.raises(ValidationError):
+        form_of(kind).keep_legacy(value)
+
+
+def test_a_redis_client_passes_an_init_var() -> None:
+    assert form_of(Name).read('{"typed": "Ann"}').folded == "ann"
+    with pytest.raises(ValidationError, match="missing required field `typed`"):
+        form_of(Name).read("{}")
+
+
+def test_a_default_of_attrs_may_depend_on_earlier_fields() -> None:
+    @attrs.define
+    class Post:
+        title: str
+        slug: str = attrs.Factory(lambda self: self.title.lower(), takes_self=True)
+
+    form = form_of(Post)
+    assert form.fetch(encode({"title": "Hi"})) == form.read('{"title": "Hi"}') == Post("Hi", "hi")
+
+
+class User(BaseModel):
+    token: SecretStr
+    credit: int = Field(0, exclude=True)
+
+
+class Salted(str):
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
+        return core_schema.no_info_after_validator_function(
+            lambda text: cls(text + "!"), core_schema.str_schema()
+        )
+
+
+class Weight:
+    """It has no `__eq__`, and its serializer rounds."""
+
+    def __init__(self, kilos: float) -> None:
+        self.kilos = kilos
+
+
+ROUNDED = Annotated[
+    Weight, pydantic.PlainValidator(Weight), pydantic.PlainSerializer(lambda it: round(it.kilos))
+]
+ANN = User(token="abc", credit=5)
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (Iterable[User], [ANN]), (Iterable[SecretStr], [ANN.token]), (Salted, Salted("a")),
+        (OrderedDict[str, User], OrderedDict(a=ANN)), (OrderedDict[str, User], {"a": ANN}),
+        (ROUNDED, Weight(1.5)),
+    ],
+)  # fmt: skip
+def test_a_value_that_pydantic_would_change_is_refused(way: Any, kind: Any, value: Any) -> None:
+    with pytest.raises(TypeError, match="would come back as"):
+        way(kind, value)
+
+
+def test_such_a_type_is_reported_with_advice_that_works(caplog) -> None:
+    notices.warn_as_json.cache_clear()
+    form_of(Iterable[User])
+    assert "declare a list or a dict" in caplog.text
+    assert [way(list[User], [ANN]) for way in WAYS] == [[ANN]] * 3
+
+
+def test_an_iterable_argument_may_be_a_generator_that_ends() -> None:
+    assert sent(Iterable[int], (n for n in (1, 2))) == [1, 2]
+    with pytest.raises(TypeError, match="at most"):
+        sent(Iterable[int], count())
+
+
+@pytest.mark.parametrize(("kind", "value"), [(Any, [Decimal(1)]), (Sequence[int], (1, 2))])
+def test_a_value_that_becomes_plain_data_is_reported(caplog, kind: Any, value: Any) -> None:
+    notices.warn_as_plain.cache_clear()
+    stored(kind, [1, 2])
+    assert not caplog.text
+    stored(kind, value)
+    assert "comes back as plain data" in caplog.text
+
+
+def test_a_private_attribute_that_is_not_stored_is_reported(caplog) -> None:
+    class Session(BaseModel):
+        _visits: int = 0
+
+    session = stored(Session, Session())
+    assert not caplog.text
+    session._visits += 1
+    stored(Session, session)
+    assert "'_visits', so that is not stored" in caplog.text
+
+
+def test_use_enum_values_holds_inside_a_list() -> None:
+    kind = model(list[Enum("Role", {"USER": "user"})], use_enum_values=True)
+    assert stored(kind, kind(value=["user"])).value == ["user"]
+
+
+class Patch(BaseModel):
+    name: str = None
+    assignee: str | None = None
+    tags: list[str] = Field(default_factory=list)
+
+    @pydantic.model_validator(mode="after")
+    def has_one_field(self) -> Patch:
+        if len(self.model_fields_set) != 1:
+            raise ValueError("give exactly one field")
+        return self
+
+
+@pytest.mark.parametrize("fields", [{"name": "a"}, {"assignee": None}, {"tags": []}])
+def test_a_patch_arrives_with_the_fields_that_were_set(fields: dict[str, Any]) -> None:
+    assert sent(Patch, Patch(**fields)).model_dump(exclude_unset=True) == fields
+
+
+@pytest.mark.parametrize("fields", [{}, {"name": None}])
+def test_a_patch_that_pydantic_would_refuse_is_refused(fields: dict[str, Any]) -> None:
+    with pytest.raises(CommandError):
+        sent(Patch, Patch.model_construct(**fields))
+
+
+@pytest.mark.skipif(not hasattr(pydantic_core, "MISSING"), reason="needs pydantic 2.12")
+@pytest.mark.parametrize("fields", [{}, {"value": None}, {"value": 1}])
+def test_a_field_may_be_missing(fields: dict[str, Any]) -> None:
+    kind = model(int | None | pydantic_core.MISSING, pydantic_core.MISSING)
+    assert [way(kind, kind(**fields)).model_dump() for way in WAYS] == [fields] * 3
+
+
+@pytest.mark.parametrize(
+    ("kind", "good", "bad"),
+    [
+        (Annotated[Decimal, Field(ge=0.01)], Decimal("0.01"), Decimal("0.009")),
+        (Annotated[Decimal, Field(le=99.99)] | None, Decimal("99.99"), Decimal(100)),
+        (Annotated[str, Field(pattern=r"^\w+$")], "हिन्दी", "line\n"),
+        (list[Annotated[str, Field(pattern=r"^\p{Lu}")]], ["A"], ["a"]),
+        (Annotated[timedelta, Field(gt=0)], timedelta(1), timedelta(0)),
+        (Annotated[float, Field(gt=0.5)], 1, 0),
+        (Annotated[pydantic.PositiveInt, Field(gt=-5)], -1, -5),
+    ],
+)
+def test_pydantic_judges_its_own_limits(kind: Any, good: Any, bad: Any) -> None:
+    holder = model(kind)
+    assert (
+        stored(kind, good) == sent(kind, good) == stored(holder, holder(value=good)).value == good
+    )
+    for hint, value in (kind, bad), (holder, holder.model_construct(value=bad)):
+        with pytest.raises(ValidationError, match="expected a"):
+            stored(hint, value)
+
+
+def test_earlier_levels_judge_a_limit_as_their_release_did() -> None:
+    with pytest.raises(ValidationError):
+        form_of(Annotated[Decimal, Field(ge=0.01)]).keep_legacy(Decimal("0.01"), None, True)
+
+
+MEETING = datetime(2027, 1, 5, 9, tzinfo=ZoneInfo("Asia/Kolkata"))
+
+
+def test_a_time_keeps_its_instant_and_the_name_of_a_zone_that_is_gone() -> None:
+    form = form_of(datetime)
+    data = form.keep(MEETING).replace(b"Kolkata", b"Nowhere")
+    assert form.fetch(data).isoformat() == MEETING.isoformat()
+    assert form.keep(form.fetch(data)) == data
+
+
+def test_a_time_keeps_its_instant_when_the_rules_of_its_zone_change() -> None:
+    back = form_of(datetime).fetch(encode("2027-01-05T09:30:00+06:00[Asia/Kolkata 0]"))
+    assert repr(back) == repr(MEETING)
+
+
+def test_looking_at_a_time_without_an_offset_is_no_change() -> None:
+    form, data = form_of(list[datetime]), encode(["2027-01-05T09:00:00[Asia/Kolkata 0]"])
+    assert form.fetch(data) == [MEETING]
+    assert form.keep([MEETING], before=data) == form.keep_legacy([MEETING]) == data
