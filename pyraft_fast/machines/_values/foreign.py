@@ -58,12 +58,7 @@ class Foreign(Scalar):
             if not isinstance(value, list | Iterator) and purpose.is_strict:
                 raise _changed(value, _listed(value))
             value = _listed(value)
-        if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
-            data = plain(value.get_secret_value())
-        elif type(value) is str and self.is_text:
-            data = value
-        else:
-            data = self._written(value, purpose.is_shown)
+        data = self._data_of(value, purpose)
         if purpose.is_legacy:
             self._check_as_legacy(value, data, purpose)
         elif purpose.is_stored:
@@ -72,6 +67,13 @@ class Foreign(Scalar):
             with contextlib.suppress(ValidationError):  # the receiver reports that
                 self._check(value, data, purpose)
         return data
+
+    def _data_of(self, value: Any, purpose: Purpose) -> Any:
+        if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
+            return plain(value.get_secret_value())
+        if type(value) is str and self.is_text:
+            return value
+        return self._written(value, purpose.is_shown)
 
     def _written(self, value: Any, is_shown: bool = False) -> Any:
         try:
@@ -84,15 +86,22 @@ class Foreign(Scalar):
     def _check(self, value: Any, data: Any, purpose: Purpose) -> None:
         """Raise TypeError unless the data give the value back."""
         back = self.lift(plain(data), purpose)  # on a copy, which a validator may change
-        is_text = self.is_text and type(data) is str
-        if is_same(value, back, may_parse=is_text or not purpose.is_stored):
+        if is_same(value, back):
             return
-        if is_text and type(value) is not type(back) and self._written(back) == data:
-            return  # such as an `AnyUrl` for an `HttpUrl`
-        if type(value) is str and purpose.is_call and self.lift(back, purpose) == back:
-            return  # a validator may tidy up a new argument, if it then leaves it alone
+        if self._is_input_for(value, back, purpose):
+            again = self.lift(self._data_of(back, purpose), purpose)
+            if is_same(back, again):
+                return
         advice = ": declare a list or a dict" if _hides_parts(self.cls) else ""
         raise _changed(value, back, advice)
+
+    def _is_input_for(self, value: Any, back: Any, purpose: Purpose) -> bool:
+        """Whether a value has yet to be parsed, like a text for an `HttpUrl`."""
+        if type(value) is not type(back) and self.is_text:
+            return isinstance(self._data_of(value, purpose), str | bytes) or not purpose.is_stored
+        if type(value) is str:
+            return not purpose.is_stored
+        return not purpose.is_stored and is_same(value, back, may_parse=True)
 
     def _check_as_legacy(self, value: Any, data: Any, purpose: Purpose) -> None:
         """Refuse what release 0.6 refuses, which compares no texts and no secrets."""

@@ -109,7 +109,8 @@ class ValueType:
     def parse(self, word: Any, purpose: Purpose) -> Any:
         """The same for any purpose. Also raises DecodeError."""
         if purpose.is_argument and self.is_prepared(word):
-            return purpose.lift_as(CALL, self.root.lift, self.data_in(word))
+            # Compiled, `self.root.lift` as a value would bypass the method of a Python subclass.
+            return purpose.lift_as(CALL, self.codec.lift, self.data_in(word))
         return self.root.lift(self.data_in(word), purpose)
 
     def data_in(self, word: Any) -> Any:

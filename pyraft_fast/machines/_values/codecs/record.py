@@ -186,10 +186,20 @@ class RecordCodec(Codec):
         if purpose.is_strict:
             for check in self.checks:
                 check(value)
+        if self._is_model and value.__pydantic_extra__ and not purpose.is_legacy:
+            self.check_extras(value.__pydantic_extra__)
         if self._class is dict and len(value) > len(data):
             notices.warn_undeclared(self.cls, value.keys() - self._blank.keys())
         elif self._is_open and len(value.__dict__) > len(self._slots):
             notices.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
+
+    def check_extras(self, extras: dict[str, Any]) -> None:
+        """Raise TypeError for a model's extra field that would be lost, or overwrite a real one."""
+        for name in extras:
+            if not self._takes_any_field:
+                raise TypeError(f'{self.cls.__name__} needs extra="allow" to keep {name!r}')
+            if name in self._known or name in self._blank:
+                raise TypeError(f"this {self.cls.__name__} has {name!r} twice, once as an extra")
 
     def omit(self, value: Any, items: list[Any], purpose: Purpose) -> None:
         """Put UNSET in place of the items that only stand for a field that was left out."""

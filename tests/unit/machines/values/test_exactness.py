@@ -279,3 +279,19 @@ def test_looking_at_a_time_without_an_offset_is_no_change() -> None:
     form, data = form_of(list[datetime]), encode(["2027-01-05T09:00:00[Asia/Kolkata 0]"])
     assert form.fetch(data) == [MEETING]
     assert form.keep([MEETING], before=data) == form.keep_legacy([MEETING]) == data
+
+
+def test_an_extra_field_cannot_overwrite_a_validated_one() -> None:
+    kind = model(int, Field(alias="amount"), extra="allow")
+    for way in stored, sent:
+        assert way(kind, kind(amount=1, note=2)).note == 2
+        with pytest.raises(TypeError, match="has 'value' twice"):
+            way(kind, kind(amount=1, value=2))
+
+
+def test_models_that_share_many_parts_are_examined_once() -> None:
+    kinds = [model(int, 0), model(int, 0)]
+    for number in range(40):
+        fields = {"left": (kinds[-1] | None, None), "right": (kinds[-2] | None, None)}
+        kinds.append(create_model(f"Level{number}", **fields))
+    assert stored(kinds[-1], kinds[-1]()) == kinds[-1]()
