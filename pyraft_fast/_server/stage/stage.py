@@ -78,7 +78,6 @@ MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it aga
 EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
-NO_SESSION: Final = (0, 0, 0)
 
 
 class Staged(CallTally):
@@ -409,9 +408,11 @@ class Stage:
             staged.newer_nid, *staged.key, batch.count, batch.code, batch.payload
         )
         staged.progress, staged.changes, staged.numbers = None, [], {}
-        # The entry has no session, or a sender with release 0.6 would take its batch for returned.
         header = ResultHeader(self._new_id(), results=packb([*delegation]))
-        self._pause_for(staged, NO_SESSION, header)
+        # Consensus tells a node at once that an entry with its incarnation is committed. No session
+        # has the start 0, so no node takes this entry for a batch of its own that was returned.
+        incarnations = {member.nid: member.incarnation for member in self._applier.members.members}
+        self._pause_for(staged, (incarnations.get(staged.newer_nid, 0), 0, 0), header)
 
     def _pause_for(self, staged: Staged, key: Key, header: ResultHeader) -> None:
         staged.is_barrier, staged.header = True, header

@@ -136,6 +136,14 @@ def test_a_call_whose_parameters_have_changed_stays_with_its_own_release(cluster
     assert payers(cluster) == ["1 anne"]
 
 
+def test_a_delegated_write_is_about_as_quick_as_a_returned_one(cluster):
+    def seconds_through(node):
+        client = cluster.client(node)
+        return sum(client.send("hall.book", "1", "bob").seconds for _ in range(20))
+
+    assert seconds_through(cluster.nodes[1]) < 1.3 * seconds_through(cluster.nodes[2])
+
+
 def test_a_newer_node_that_has_died_delays_one_write_and_is_used_again_later(cluster):
     client, newer = cluster.client(cluster.nodes[1]), cluster.nodes[2]
     cluster.kill(newer)
