@@ -13,7 +13,7 @@ import msgspec
 from msgspec.inspect import AnyType, StrType
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
-from pyraft_fast._commands.state.rules import STATED_EXPIRY
+from pyraft_fast._commands.state.rules import EXACT_VALUES, STATED_EXPIRY
 from pyraft_fast._legacy.machines.replays import counted_as_read, is_replayed_below, kept_expiry
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked, storable
@@ -32,7 +32,8 @@ from pyraft_fast.machines._values.dict_views import (
     TableValues,
     skipping_removed,
 )
-from pyraft_fast.machines._values.purpose import STORE_LIMITED
+from pyraft_fast.machines._values.leaves import standard
+from pyraft_fast.machines._values.purpose import LEGACY_STORE_LIMITED, STORE_LIMITED
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -150,7 +151,8 @@ class StoredDict(StoreView):
             try:
                 key = self.key_of(name)
                 if self.names.has_limits:
-                    self.names.root.lower(key, STORE_LIMITED)
+                    is_legacy = self.transaction.level < EXACT_VALUES
+                    self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
                 if is_unchecked and self.spellings is None and self.names.name(key) != name:
                     raise msgspec.ValidationError(f"it would come back as {key!r:.100}")
             except msgspec.DecodeError as error:
@@ -169,6 +171,8 @@ class StoredDict(StoreView):
         if type(key) is str and self.has_texts:
             return key
         names = self.names
+        if type(key) is not names.kind and self.transaction.level >= EXACT_VALUES:
+            key = standard(key)
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
         name = names.name(key)

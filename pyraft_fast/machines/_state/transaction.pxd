@@ -97,6 +97,7 @@ cdef class StoreView:
     cpdef remove(self, str name)
     cpdef check_write(self, str name)
     cpdef kept(self, ValueType form, str name, value, before=*)
+    cdef _encode(self, ValueType form, value, before)
     cdef _kept_on_stage(self, ValueType form, str name, value, before)
     @cython.locals(transaction=MachineTransaction, notes=Purpose)
     cdef _note_replaced(self, ValueType form, str name)

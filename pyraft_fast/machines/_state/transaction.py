@@ -24,7 +24,7 @@ import msgspec
 from pyraft_fast._commands.pending import Pending
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import outdate
-from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS
+from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS, EXACT_VALUES
 from pyraft_fast._legacy.machines.factories import item_lacks_varying
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, NeedsServingThread, TryAgain
@@ -475,7 +475,7 @@ class StoreView:
         """Like `ValueType.keep`, with constraints. Raises a CommandError that names the item."""
         try:
             if self.overlay is None:
-                return form.keep(value, before, self.transaction.is_write)
+                return self._encode(form, value, before)
             return self._kept_on_stage(form, name, value, before)
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
@@ -483,17 +483,24 @@ class StoreView:
                 f"{explained(error)}"
             ) from None
 
+    def _encode(self, form: ValueType, value: Any, before: Any) -> Any:
+        """Encode a value by the rules of the cluster's level."""
+        if self.transaction.level < EXACT_VALUES:
+            return form.keep_legacy(value, before, self.transaction.is_write)
+        return form.keep(value, before, self.transaction.is_write)
+
     def _kept_on_stage(self, form: ValueType, name: str, value: Any, before: Any) -> Any:
         """Encode a value together with what only other releases can read of it."""
         if form.classes and before is None and name not in self.removed:
             self._note_replaced(form, name)
         stored: Any = None
         if not (form.classes and self.transaction.has_unknown):
-            stored = form.keep(value, before, self.transaction.is_write)
+            stored = self._encode(form, value, before)
         # After `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
         if form.classes and self.transaction.has_unknown:
-            place = self.title, name
-            stored = self.transaction.unknown.keep(place, form, value, before, name in self.removed)
+            place, is_new = (self.title, name), name in self.removed
+            is_legacy = self.transaction.level < EXACT_VALUES
+            stored = self.transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
         if form.has_fallbacks and before is not None and form.is_misread(before):
             return form.with_misread(stored, before, without_dropped(form, rewritten(form, before)))
         return stored

@@ -181,7 +181,7 @@ def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> Non
 
 
 def test_the_releases_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = (ROOT / "docs" / "changing.md").read_text()
+    page = (ROOT / "docs" / "changing.md").read_text().partition("\n## Migrations")[2]
     names = ("v1", "v2", "v3", "with_total")
     for name, code in zip(names, re.findall(r"(?s)```python\n([^@].*?)```", page), strict=False):
         (tmp_path / f"{name}.py").write_text(code)
