@@ -12,7 +12,7 @@ rm -rf "$2"
 cd "$2"
 suites="rq==3.1.0 django-redis==7.0.0"
 pip="python/bin/python -m pip --quiet --disable-pip-version-check"
-$pip install $suites "celery==5.7.*" "redis==8.*" psutil pytest pytest-mock pytest-xdist
+$pip install $suites "celery==5.7.*" "redis==8.*" msgpack psutil pytest pytest-mock pytest-xdist
 # With redis-py 8.2, RQ's workers often take a minute to stop, on any server. The suites stop hundreds.
 $pip install --target redis-7 "redis==7.*"
 $pip download --no-deps --no-binary rq,django-redis --dest sdists $suites

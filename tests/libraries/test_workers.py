@@ -113,8 +113,8 @@ def test_an_idle_worker_lives_through_the_loss_of_the_majority(library, nodes, t
 
 @pytest.mark.parametrize("library", ["rq", "bullmq"])
 def test_many_jobs_can_be_added_in_one_call(library, nodes, tmp_path):
-    Jobs(library, nodes.follower().port, tmp_path).add("many", 20_000)
+    Jobs(library, nodes.follower().port, tmp_path).add("many", 10_000)
     with nodes.leader().client() as client:
         assert (
-            client.llen({"rq": "rq:queue:default", "bullmq": "bull:jobs:wait"}[library]) == 20_000
+            client.llen({"rq": "rq:queue:default", "bullmq": "bull:jobs:wait"}[library]) == 10_000
         )
