@@ -29,7 +29,7 @@ ANSWERS_BYTES_MAX: Final = 64 * MIB  # all stored answers; beyond this, long one
 ANSWER_BYTES_MAX: Final = 16 * MIB  # one stored answer
 
 # Watched keys, counting their names plus a fixed overhead
-WATCH_BYTES_MAX: Final = 1 * MIB  # per client
+WATCH_BYTES_MAX: Final = 8 * MIB  # per client
 WATCHES_BYTES_MAX: Final = 16 * MIB  # per cluster; beyond this, the oldest watches break
 
 # Clients
