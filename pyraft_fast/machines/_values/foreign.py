@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from enum import Enum
 from itertools import islice
 from typing import Any, Final, get_args, get_origin
@@ -55,8 +55,8 @@ class Foreign(Scalar):
         if value is None and self.is_optional:
             return None
         if self._is_iterable and not purpose.is_legacy:
-            if not isinstance(value, list | Iterator) and purpose.is_strict:
-                raise _changed(value, _listed(value))
+            if not isinstance(value, list) and purpose.is_strict:
+                notices.warn_as_plain(type(value).__name__, "Iterable")
             value = _listed(value)
         data = self._data_of(value, purpose)
         if purpose.is_legacy:

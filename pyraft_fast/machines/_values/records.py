@@ -8,6 +8,7 @@ import inspect
 from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
+from enum import Enum
 from functools import partial
 from typing import (
     Annotated,
@@ -297,6 +298,8 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
     if models.is_model(cls):
         return ModelMaker(cls, names).make
+    if issubclass(cls, Enum):
+        return partial(_member_with, cls)
     if issubclass(cls, dict):
         return None
     if issubclass(cls, msgspec.Struct) and hook:
@@ -308,6 +311,14 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     if hook and not takes_init_vars(cls):
         return partial(hooks.rebuild_derived, cls, hook)
     return partial(new_object, cls)
+
+
+def _member_with(cls: type[Enum], fields: dict[str, Any]) -> Enum:
+    """The member with these fields, in an enum that is also a dataclass or a named tuple."""
+    for member in cls:
+        if fields_in(member) == fields:
+            return member
+    raise msgspec.ValidationError(f"{cls.__name__} has no member with {fields!r:.100}")
 
 
 def underlying(hint: Any) -> Any:

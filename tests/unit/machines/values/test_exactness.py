@@ -9,7 +9,7 @@ from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from itertools import count
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 from zoneinfo import ZoneInfo
 
 import attrs
@@ -295,3 +295,14 @@ def test_models_that_share_many_parts_are_examined_once() -> None:
         fields = {"left": (kinds[-1] | None, None), "right": (kinds[-2] | None, None)}
         kinds.append(create_model(f"Level{number}", **fields))
     assert stored(kinds[-1], kinds[-1]()) == kinds[-1]()
+
+
+def test_an_enum_whose_members_are_records_gives_its_members_back() -> None:
+    class Size(NamedTuple):
+        width: int
+        height: int
+
+    class Paper(Size, Enum):
+        A4 = 210, 297
+
+    assert all(way(Paper, Paper.A4) is Paper.A4 for way in WAYS)
