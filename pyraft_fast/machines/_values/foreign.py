@@ -97,11 +97,12 @@ class Foreign(Scalar):
 
     def _is_input_for(self, value: Any, back: Any, purpose: Purpose) -> bool:
         """Whether a value has yet to be parsed, like a text for an `HttpUrl`."""
-        if type(value) is not type(back) and self.is_text:
-            return isinstance(self._data_of(value, purpose), str | bytes) or not purpose.is_stored
-        if type(value) is str:
-            return not purpose.is_stored
-        return not purpose.is_stored and is_same(value, back, may_parse=True)
+        has_other_class = self.is_text and type(value) is not type(back)
+        if has_other_class and isinstance(self._data_of(value, purpose), str | bytes):
+            return True
+        if purpose.is_stored:
+            return False
+        return type(value) is str or is_same(value, back, may_parse=True)
 
     def _check_as_legacy(self, value: Any, data: Any, purpose: Purpose) -> None:
         """Refuse what release 0.6 refuses, which compares no texts and no secrets."""

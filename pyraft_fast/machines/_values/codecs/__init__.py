@@ -4,8 +4,8 @@ It has two passes. `lower` checks a value and turns it into data that msgspec en
 `lift` turns decoded data back, fills in defaults, and notes what the data lack or have in excess.
 The state, arguments and answers differ only in the `Purpose` of the pass.
 
-The layout is msgspec's own wherever it has one. `tree` builds codecs, and `rare_codecs` has the
-kinds that need not be compiled.
+The layout is msgspec's own wherever it has one. `tree` builds codecs. The kinds that need not be
+compiled are in `rare_codecs`, `model_codecs` and `foreign`.
 """
 
 from pyraft_fast.machines._values.codecs.base import Checked, Codec

@@ -34,5 +34,7 @@ cdef class RecordCodec(Codec):
     cpdef bint fits(self, value) except -1
     @cython.locals(slot=Slot, entries=dict, items=list)
     cdef list _items_of(self, value)
-    @cython.locals(slot=Slot, at=Py_ssize_t, items=list, entries=dict, fields=dict, known=Py_ssize_t)
+    @cython.locals(
+        slot=Slot, at=Py_ssize_t, items=list, entries=dict, fields=dict, known=Py_ssize_t
+    )
     cdef dict _lift_fields(self, data, Purpose purpose)
