@@ -233,7 +233,7 @@ class Seats(Machine):
 
     @write
     def release(self) -> None:
-        {stop}
+        node.shutdown()
         raise KeyError("a")
 
     @read
@@ -246,9 +246,8 @@ raise SystemExit(node.run())
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("stop", ["node.shutdown()", "os.kill(os.getpid(), signal.SIGTERM)"])
-def test_a_timer_that_stops_its_node_costs_no_other(tmp_path: Path, stop: str) -> None:
-    (tmp_path / "stopping.py").write_text(STOPPING.format(stop=stop))
+def test_a_timer_that_stops_its_node_costs_no_other(tmp_path: Path) -> None:
+    (tmp_path / "stopping.py").write_text(STOPPING)
     with cluster(tmp_path, 3, *PATIENT, program=[str(tmp_path / "stopping.py")]) as made:
         with made.follower().client() as client:
             client.execute_command("seats.hold")

@@ -64,7 +64,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "leader-drops-argument",
         "a leader with older types computes a newer caller's write",
-        (f"{_STAGE}_start", "if not is_own and batch.code", "if False and batch.code"),
+        (f"{_STAGE}_start", "if not may_run:", "if False:"),
     ),
     bug(
         "unknown-field-dropped",

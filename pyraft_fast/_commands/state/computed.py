@@ -111,6 +111,7 @@ class Executor:
         # For each write, a checksum of its types and its machine's. The dict is never replaced.
         self.codes: dict[str, int] = {}
         self.timer_writes: set[str] = set()  # the hidden ones that run timers
+        self.timer_round = 0  # counts the times that this node has called its due timers as leader
         self.idle: set[str] = set()  # the writes whose last call here changed nothing
         # Runs a write outside the stage, to see whether it needs the log; see `CallSupervisor`.
         self.dry_run: Callable[[Callable[[Any], Any], Any], Any] = lambda run, words: run(words)

@@ -37,6 +37,7 @@ cdef class Stage:
     cdef Applier _applier
     cdef readonly Executor _executor
     cdef object _host, _loop, _results, _reader, _proposer, _serials, _resumed_term
+    cdef object _ended_timer_round
     cdef list _outgoing
     cdef bint _leads, _is_resting
     cdef double _paused_until

@@ -165,6 +165,7 @@ class Stage:
         self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
         self._paused_until = 0.0
         self._is_resting = False  # after slow calls
+        self._ended_timer_round = -1  # the last one that a slow timer has ended
         self._results.on_skipped = self._skipped
         self._proposer.use_stage(self.send, self._executor.codes)
 
@@ -174,7 +175,10 @@ class Stage:
         """Take one of this node's batches to the leader's stage."""
         batch = Uncomputed(self._applier.incarnation, start, number, count, code, payload)
         if self._leads:
-            self.add(batch)
+            staged = Staged(batch)
+            # Back-pressure may delay the rest of a round, which must not overtake skipped timers.
+            staged.skips_timers = self._executor.timer_round == self._ended_timer_round
+            self._enqueue(staged)
         else:
             self._submit(batch)
 
@@ -529,6 +533,7 @@ class Stage:
                 if self._executor.is_timer(words):
                     for pending in (staged, *self._queue.values()):
                         pending.skips_timers = True
+                    self._ended_timer_round = self._executor.timer_round
                 self._rest(staged, BREAK_SECONDS)
                 return
 

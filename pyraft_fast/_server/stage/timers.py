@@ -93,6 +93,7 @@ class TimerDriver:
         if not self._unanswered:
             due, seconds = self._look(0)
             self._check_in(None if due else seconds)
+            self._machines.executor.timer_round += 1
             self._fire(due)
 
     def _fire(self, calls: list[list[object]]) -> None:

@@ -454,8 +454,10 @@ def test_a_new_field_survives_a_leader_that_does_not_know_it(cluster: Cluster) -
         cluster.request(node, "shop.put", name, {"price": 1, "note": name.upper()})
     assert [("put", node.nid)] * 2 == RUNS
     assert cluster.request(node, "shop.restock") == 2
+    cluster.kill(node)  # or it would run these writes too
     for words in (("double", "a"), ("sell", "a"), ("double", "b"), ("sell", "b")):
         cluster.request(leader, f"shop.{words[0]}", words[1])
+    cluster.wait_ready(cluster.start(node))
     assert cluster.request(node, "shop.notes") == ["B", "A"]
 
 
