@@ -198,3 +198,19 @@ cdef class Ranks:
         for at in range(self.runs_count):
             total += self.runs[at].capacity * sizeof(double) + self.keys[at].__sizeof__()
         return total + self.keys.__sizeof__()
+
+
+cdef Py_ssize_t count_ranks(PyObject* ranks) noexcept:
+    """The length of a borrowed `Ranks`."""
+    return (<Ranks> ranks).size
+
+
+cdef int visit_ranks(PyObject* ranks, RankVisitor visit, void* context) except -1:
+    """Call `visit` for each entry in ascending order, without writing to any reference count."""
+    cdef Py_ssize_t run, at
+    cdef PyObject* texts
+    for run in range((<Ranks> ranks).runs_count):
+        texts = PyList_GET_ITEM(<PyObject*> (<Ranks> ranks).keys, run)
+        for at in range((<Ranks> ranks).runs[run].count):
+            visit(context, PyList_GET_ITEM(texts, at), (<Ranks> ranks).runs[run].scores[at])
+    return 0

@@ -38,38 +38,12 @@ cdef int pack_item(
     return 0
 
 
-cdef inline bint is_short_text(PyObject* value) noexcept:
-    """Whether encoding it neither runs code nor fails."""
-    return (
-        kind_of(value) == &PyUnicode_Type and is_ascii_text(value)
-        and text_size(value) <= CAPACITY_KEPT
-    )
-
-
-cdef int pack_text_item(
-    Out* packed, Out* out, PyObject* key, object code, PyObject* text, PyObject* deadline
-) except -1:
-    """`pack_item` for a borrowed key and value that are short strings. `deadline` may be NULL."""
-    put_text(packed, text_data(text), text_size(text))
-    put_byte(out, 0x94)
-    put_text(out, text_data(key), text_size(key))
-    out.place[1] = 1
-    pack(out, code, 1)
-    put_binary(out, packed.data, packed.used)
-    out.place[1] = 3
-    if deadline == NULL:
-        return put_byte(out, 0xC0)
-    return pack(out, <object> deadline, 1)
-
-
 @cython.final
 cdef class Chunks:
     """Builds a snapshot's chunks from an iterable of (key, code, value, deadline).
 
-    The entries of `data`, if given, come first. Their deadlines are in `deadlines`, and
-    `freeze(key, value)` returns their code and plain value. Its code for the first string is reused
-    for all strings. Items are consumed lazily, and one above `item_bytes_max` is split. Memory use
-    is bounded by a chunk or an item of that size, plus one element of a value.
+    Items are consumed lazily, and one above `item_bytes_max` is split. Memory use is bounded by a
+    chunk or an item of that size, plus one element of a value. For a store, see _snapshot.pyx.
     """
 
     cdef object items
@@ -77,12 +51,6 @@ cdef class Chunks:
     cdef Py_ssize_t item_bytes_max
     cdef bint busy
     cdef bint waits  # `item` is encoded, but did not fit in the previous chunk
-    cdef object data  # a dict or subclass; None once exhausted
-    cdef object deadlines
-    cdef object freeze
-    cdef Py_ssize_t size  # of `data`
-    cdef Py_ssize_t place  # in `data`
-    cdef object text_code  # None before the first text
     cdef Out packed  # the value of the item
     cdef Out item
     cdef Out chunk
@@ -95,28 +63,18 @@ cdef class Chunks:
     cdef Py_ssize_t part_bytes  # of the value in each part
 
     def __cinit__(
-        self, items, Py_ssize_t bytes_max, /, data=None, deadlines=None, freeze=None,
-        *, Py_ssize_t item_bytes_max=ITEM_BYTES_MAX,
+        self, items, Py_ssize_t bytes_max, /, *, Py_ssize_t item_bytes_max=ITEM_BYTES_MAX
     ):
         check(0 <= bytes_max <= RECORD_BYTES_MAX, "a chunk is a record", bytes_max)
         check(0 <= item_bytes_max <= ITEM_BYTES_MAX, "an item lies in a record", item_bytes_max)
-        if data is not None and not (PyDict_Check(data) and PyDict_Check(deadlines)):
-            raise TypeError("data and deadlines must be dicts")
         self.packed.limit = item_bytes_max
         self.item.limit = item_bytes_max
         self.chunk.limit = bytes_max + RECORD_BYTES_MAX  # never met: items are bounded
         self.bytes_max = bytes_max
         self.item_bytes_max = item_bytes_max
         self.items = iter(items)
-        self.data = data
-        self.deadlines = deadlines
-        self.freeze = freeze
-        self.size = 0 if data is None else PyDict_Size(data)
 
-    def __init__(
-        self, items, bytes_max, /, data=None, deadlines=None, freeze=None,
-        *, item_bytes_max=ITEM_BYTES_MAX,
-    ):
+    def __init__(self, items, bytes_max, /, *, item_bytes_max=ITEM_BYTES_MAX):
         """A payload has at most `bytes_max` bytes, unless it holds a single item."""
 
     def __dealloc__(self):
@@ -127,8 +85,8 @@ cdef class Chunks:
     def take(self):
         """The next (number of items, payload); (0, b"") at the end.
 
-        Raises SnapshotError naming the key that cannot be encoded, RuntimeError when `data` grew or
-        shrank meanwhile, and what `items` or `freeze` raises; there are no more chunks then.
+        Raises SnapshotError naming the key that cannot be encoded, and what `items` raises. There
+        are no more chunks then.
         """
         cdef Py_ssize_t count = 0
         # Stays set after an error. Encoding may run code of a list-like class that comes back here.
@@ -160,10 +118,6 @@ cdef class Chunks:
         if self.long_value is not None:
             self.encode_part()
             return True
-        if self.data is not None:
-            if self.encode_entry():
-                return True
-            self.data = None
         found = PyIter_Next(self.items)
         if found == NULL:
             return False
@@ -172,66 +126,6 @@ cdef class Chunks:
         key, code, value, deadline = item
         self.encode(key, code, value, deadline)
         return True
-
-    cdef bint encode_entry(self) except -1:
-        """Encode the next entry of `data` into `item`. Returns False at the end.
-
-        Reference counts of strings are left alone. Writing them would make a forked child copy
-        nearly every page of its parent, which costs more than everything else.
-        """
-        cdef PyObject* key
-        cdef PyObject* value
-        cdef PyObject* deadline
-        if PyDict_Size(self.data) != self.size:
-            raise RuntimeError("dictionary changed size during iteration")
-        if not PyDict_Next(self.data, &self.place, &key, &value):
-            return False
-        if self.encode_bytes(key, value):
-            return True
-        held_key, held_value = <object> key, <object> value  # `freeze` may run any code
-        self.encode_frozen(held_key, held_value)
-        return True
-
-    cdef bint encode_bytes(self, PyObject* key, PyObject* value) except -1:
-        """Encode an entry by copying its bytes, if its value is a string or is packed."""
-        cdef PyObject* deadline
-        cdef Py_ssize_t size
-        if not is_short_text(key):
-            return False
-        if kind_of(value) == &packed_type:
-            size = (<packed_value*> value).size
-        elif self.text_code is not None and is_short_text(value):
-            size = text_size(value)
-        else:
-            return False
-        if text_size(key) + size + AROUND_BYTES > self.item_bytes_max:
-            return False
-        deadline = self.deadline_of(key)
-        # encoding any other deadline could run code, which may remove the key
-        if deadline != NULL and kind_of(deadline) != &PyLong_Type:
-            return False
-        try:
-            if kind_of(value) == &packed_type:
-                pack_packed_item(&self.item, key, <packed_value*> value, deadline)
-            else:
-                pack_text_item(&self.packed, &self.item, key, self.text_code, value, deadline)
-        except CommandError as error:
-            self.refuse(<object> key, error)
-        empty(&self.packed)
-        return True
-
-    cdef PyObject* deadline_of(self, PyObject* key) except? NULL:
-        if PyDict_Size(self.deadlines) == 0:
-            return NULL
-        return PyDict_GetItemWithError(self.deadlines, key)
-
-    cdef int encode_frozen(self, object key, object value) except -1:
-        cdef PyObject* found = self.deadline_of(<PyObject*> key)
-        deadline = None if found == NULL else <object> found
-        code, plain = self.freeze(key, value)
-        if self.text_code is None and type(value) is str and plain is value:
-            self.text_code = code
-        return self.encode(key, code, plain, deadline)
 
     cdef int encode(self, object key, object code, object value, object deadline) except -1:
         """Put the bytes of one item into `item`, or of its first part if it is too long."""

@@ -1,4 +1,4 @@
-# Values to bytes. Included by _entry.pyx.
+# Values to bytes. Included by _entry.pyx and _snapshot.pyx.
 #
 # The bytes are a function of the value alone: the shortest form of each number, length and type,
 # floats always as 64 bit, dicts in insertion order. So every node writes the same bytes.
@@ -65,7 +65,7 @@ cdef int grow_whole(Out* out, Py_ssize_t capacity) except -1:
     return 0
 
 
-cdef object taken(Out* out):
+cdef inline object taken(Out* out):
     """What was written, as bytes; `out` is empty afterwards."""
     cdef PyObject* whole = out.whole
     cdef Py_ssize_t used = out.used
@@ -346,7 +346,7 @@ cdef int pack(Out* out, object value, int depth) except -1:
     return refuse(out, depth, f"{name_of(value)} cannot be put into the log")
 
 
-cdef int pack_command(Out* out, object words, long long offset) except -1:
+cdef inline int pack_command(Out* out, object words, long long offset) except -1:
     """Append the array [offset, *words]."""
     cdef Py_ssize_t count
     cdef Py_ssize_t number

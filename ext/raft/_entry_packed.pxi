@@ -47,14 +47,3 @@ def packed_has(value, bytes data not None, /):
     return memmem(
         held.data, held.size, PyBytes_AS_STRING(data), <size_t> PyBytes_GET_SIZE(data)
     ) != NULL
-
-
-cdef int pack_packed_item(
-    Out* out, PyObject* key, const packed_value* value, PyObject* deadline
-) except -1:
-    """`pack_item` for a short string key and a packed value, both borrowed."""
-    put_byte(out, 0x94)
-    put_text(out, text_data(key), text_size(key))
-    put_unsigned(out, value.code)
-    put_binary(out, value.data, value.size)
-    return put_byte(out, 0xC0) if deadline == NULL else pack(out, <object> deadline, 1)

@@ -1,6 +1,6 @@
 """Log records and their values: one format for the disk, the peers and the ring."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NoReturn, TypeAlias, final
 
 # bytes, bytearray, memoryview, mmap: whatever has the buffer protocol
@@ -98,9 +98,6 @@ class Chunks:
         items: Iterable[tuple[Any, int, Any, int | None]],
         bytes_max: int,
         /,
-        data: dict[Any, Any] | None = None,
-        deadlines: dict[Any, int] | None = None,
-        freeze: Callable[[Any, Any], tuple[int, Any]] | None = None,
         *,
         item_bytes_max: int = ...,
     ) -> None: ...

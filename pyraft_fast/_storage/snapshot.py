@@ -7,8 +7,8 @@ and term. A CHUNK holds items [key, type code, value, deadline], with each value
 END holds the item count and a checksum of all earlier bytes, which detects missing, repeated and
 reordered records.
 
-A value that is too large for a record is split into items [key, type code, part, deadline, number,
-more]. Parts are numbered from 0. Only the first has the deadline, and `more` is false in the last.
+A large value is split into items [key, type code, part, deadline, number, more].
+Parts are numbered from 0. Only the first has the deadline, and `more` is false in the last.
 Readers get the joined value.
 
 A file gets its final name only after it is fully synced, so any defect in it is later damage. Items
@@ -21,6 +21,7 @@ import contextlib
 import errno
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import partial
 from typing import Any, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 from pyraft_fast._limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT
@@ -97,21 +98,13 @@ class Meta(NamedTuple):
 
 
 @runtime_checkable
-class KeyedItems(Protocol):
-    """Items given as two dicts, so that strings are encoded without a Python call or a write.
+class StoredItems(Protocol):
+    """The items of a store, which can be encoded without converting them to their plain forms."""
 
-    The entries of `data` come first, each with its deadline and the (type code, plain value) from
-    `freeze(key, value)`. All strings share one code and are stored unchanged. `rest()` follows.
-    """
-
-    data: dict[Any, Any]
-    deadlines: dict[Any, int]
-
-    def freeze(self, key: Any, value: Any) -> tuple[int, Any]:
-        """Type code and plain value of an entry."""
-
-    def rest(self) -> Iterable[tuple[Any, int, Any, int | None]]:
-        """The items that follow those of `data`."""
+    def encode(
+        self, emit: Callable[[int, bytes], None], chunk_bytes_max: int, item_bytes_max: int
+    ) -> None:
+        """Call `emit(number of items, payload)` for each chunk."""
 
 
 class VerifiedSnapshot(NamedTuple):
@@ -128,7 +121,7 @@ def snapshot_path(folder: str, nid: str, epoch_seconds: int, index: int) -> str:
 
 # Writing
 
-_Items: TypeAlias = Iterable[tuple[Any, int, Any, int | None]] | KeyedItems
+_Items: TypeAlias = Iterable[tuple[Any, int, Any, int | None]] | StoredItems
 
 
 def write_snapshot(
@@ -140,9 +133,9 @@ def write_snapshot(
 ) -> int:
     """Write a snapshot durably to `path`, and return its size in bytes.
 
-    This is safe in a forked child: it uses no threads or logging. It needs memory for one record,
-    one element and the references within one value. The temporary file is in the same folder, and
-    is removed on failure. `check_abort` is called before each record, so that the caller can abort.
+    This is safe in a forked child: it uses no threads or logging. For a store, it needs memory for
+    a few chunks. The temporary file is in the same folder, and is removed on failure. `check_abort`
+    is called before each record, so that the caller can abort.
 
     Raises SnapshotError with the key that cannot be encoded, or StorageError on a disk error.
     """
@@ -150,7 +143,7 @@ def write_snapshot(
     with failing("make", temporary):
         fd = disk.create(temporary)
     try:
-        size = _write_records(disk, fd, meta, items, check_abort)
+        size = _RecordWriter(disk, fd, meta, check_abort).write_all(items)
         disk.fdatasync(fd)
         disk.close(fd)
         fd = -1
@@ -167,42 +160,50 @@ def write_snapshot(
     return size
 
 
-def _write_records(
-    disk: Disk, fd: int, meta: Meta, items: _Items, check_abort: Callable[[], None] | None
-) -> int:
-    offset = synced = 0
-    checksum = 0
-    count = 0
-    for kind, number, payload in _payloads(meta, items):
-        if check_abort is not None:
-            check_abort()
-        record = seal(kind, meta.index, meta.term, meta.time_ms, 0, 0, 0, number, payload)
-        write_all(disk, fd, record, offset)
-        offset += len(record)
-        if offset - synced >= _SYNC_BYTES:  # one large sync would delay the log's syncs
-            disk.fdatasync(fd)
-            synced = offset
-        checksum = crc32c(record, checksum)
-        count += number
-    end = packb([count, checksum])
-    record = seal(KIND_END, meta.index, meta.term, meta.time_ms, 0, 0, 0, 0, end)
-    write_all(disk, fd, record, offset)
-    return offset + len(record)
+class _RecordWriter:
+    """Writes the records of one snapshot to an empty file."""
 
+    def __init__(
+        self, disk: Disk, fd: int, meta: Meta, check_abort: Callable[[], None] | None
+    ) -> None:
+        self._disk = disk
+        self._fd = fd
+        self._meta = meta
+        self._check_abort = check_abort
+        self._offset = 0
+        self._synced_offset = 0
+        self._checksum = 0
+        self._item_count = 0
 
-def _payloads(meta: Meta, items: _Items) -> Iterator[tuple[int, int, bytes]]:
-    """(kind, item count, payload) of every record but END."""
-    yield KIND_META, 0, _encode_meta(meta)
-    if isinstance(items, KeyedItems):
-        parts = (items.data, items.deadlines, items.freeze)
-        rest = items.rest()
-        chunks = Chunks(rest, SNAPSHOT_CHUNK_BYTES, *parts, item_bytes_max=SNAPSHOT_ITEM_BYTES_MAX)
-    else:
-        chunks = Chunks(items, SNAPSHOT_CHUNK_BYTES, item_bytes_max=SNAPSHOT_ITEM_BYTES_MAX)
-    count, payload = chunks.take()
-    while count:
-        yield KIND_CHUNK, count, payload
-        count, payload = chunks.take()
+    def write_all(self, items: _Items) -> int:
+        """Write META, the chunks and END. Returns the size of the file."""
+        self._add(KIND_META, 0, _encode_meta(self._meta))
+        if isinstance(items, StoredItems):
+            add_chunk = partial(self._add, KIND_CHUNK)
+            items.encode(add_chunk, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ITEM_BYTES_MAX)
+        else:
+            chunks = Chunks(items, SNAPSHOT_CHUNK_BYTES, item_bytes_max=SNAPSHOT_ITEM_BYTES_MAX)
+            for count, payload in iter(chunks.take, (0, b"")):
+                self._add(KIND_CHUNK, count, payload)
+        self._write(KIND_END, 0, packb([self._item_count, self._checksum]))
+        return self._offset
+
+    def _add(self, kind: int, count: int, payload: bytes) -> None:
+        if self._check_abort is not None:
+            self._check_abort()
+        self._write(kind, count, payload)
+        # One large sync at the end would delay the log's syncs.
+        if self._offset - self._synced_offset >= _SYNC_BYTES:
+            self._disk.fdatasync(self._fd)
+            self._synced_offset = self._offset
+
+    def _write(self, kind: int, count: int, payload: bytes) -> None:
+        meta = self._meta
+        record = seal(kind, meta.index, meta.term, meta.time_ms, 0, 0, 0, count, payload)
+        write_all(self._disk, self._fd, record, self._offset)
+        self._offset += len(record)
+        self._checksum = crc32c(record, self._checksum)
+        self._item_count += count
 
 
 def _encode_meta(meta: Meta) -> bytes:

@@ -13,48 +13,20 @@ from random import Random
 from typing import Any
 
 from pyraft_fast._native._entry import Chunks
-from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.errors import RaftException
 from tests.fuzz.command import run
-from tests.fuzz.fuzz_entry import NUMBERS, random_value
+from tests.fuzz.fuzz_entry import random_value
 from tests.support.twins import items_twin
 
 ODD = ({1}, 2**64, -(2**63) - 1, "\ud800", {1.5: 1}, {"a": [{2}]}, object, deque([1, "a"]))
 SIZES = (31, 32, 255, 256, 65535, 65536)
 
 
-class Keyed:
-    """Items held in two dicts, as in a store. The twin iterates over them."""
-
-    def __init__(self, data: dict[Any, Any], deadlines: dict[Any, Any]) -> None:
-        self.data = data
-        self.deadlines = deadlines
-
-    def freeze(self, key: Any, value: Any) -> tuple[int, Any]:
-        if value == b"cannot":
-            raise CommandError(f"key {key!r}: no form")
-        return (1, value) if type(value) is str else (7, [1, value])
-
-    def rest(self) -> list[Any]:
-        return [(key, 0, None, due) for key, due in self.deadlines.items() if key not in self.data]
-
-    def __iter__(self) -> Iterator[Any]:
-        for key, value in self.data.items():
-            yield key, *self.freeze(key, value), self.deadlines.get(key)
-        yield from self.rest()
-
-    def __repr__(self) -> str:
-        return f"Keyed({self.data}, {self.deadlines})"
-
-
 def taken(
     items: Iterable[Any], bytes_max: int, item_bytes_max: int = items_twin.ITEM_BYTES_MAX
 ) -> Iterator[tuple[int, bytes]]:
     """Chunks one by one, as a snapshot takes them."""
-    if isinstance(items, Keyed):
-        dicts = (items.data, items.deadlines, items.freeze)
-        chunks = Chunks(items.rest(), bytes_max, *dicts, item_bytes_max=item_bytes_max)
-    else:
-        chunks = Chunks(items, bytes_max, item_bytes_max=item_bytes_max)
+    chunks = Chunks(items, bytes_max, item_bytes_max=item_bytes_max)
     count, payload = chunks.take()
     while count:
         yield count, payload
@@ -100,27 +72,9 @@ def random_item(rng: Random) -> tuple[Any, Any, Any, Any]:
     return key, code, value, deadline
 
 
-def random_keyed(rng: Random, items: list[Any]) -> Keyed:
-    """Put the same items into dicts, mostly with string keys and values."""
-    data: dict[Any, Any] = {}
-    deadlines: dict[Any, Any] = {}
-    for key, _, value, deadline in items:
-        try:
-            hash(key)
-        except TypeError:
-            continue
-        if rng.random() < 0.95:
-            data[key] = b"cannot" if rng.random() < 0.01 else value
-        if rng.random() < 0.2:
-            deadlines[key] = deadline if rng.random() < 0.2 else rng.choice(NUMBERS)
-    return Keyed(data, deadlines)
-
-
 def difference(rng: Random) -> str:
     """Compare the chunks of one random list; "" when both agree."""
     items: Any = [random_item(rng) for _ in range(rng.choice((0, 1, 2, 5, 20)))]
-    if rng.random() < 0.5:
-        items = random_keyed(rng, items)
     bytes_max = rng.choice((0, 5, rng.randrange(100), rng.randrange(2000), 1 << 20))
     bounds = [bytes_max]
     if rng.random() < 0.5:

@@ -6,11 +6,14 @@ or a deeply nested value, is written as a flat list of tags, counts and leaves. 
 wherever it can affect a result.
 
 A built-in `set` is refused, because its order differs between processes.
+
+ext/snapshot writes the same forms straight from the stored values, so change both together.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Hashable, Iterator
+from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
 
@@ -30,7 +33,9 @@ from pyraft_fast._commands.types import (
     TreeNode,
 )
 from pyraft_fast._commands.types.long_lists import LONG_MIN
+from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup, Delivery
 from pyraft_fast._native._entry import Packed, unpacked
+from pyraft_fast._native._snapshot import learn_layouts
 from pyraft_fast.errors import CommandError, StorageError
 
 ABSENT: Final = 0  # a deadline without a key
@@ -56,6 +61,20 @@ _NESTING_MAX: Final = 100
 _PLAIN_NESTING_MAX: Final = 20  # below limits.NESTING_MAX, since files add levels of their own
 # Tags inside TAGGED values
 _LEAF, _PLAIN_LIST, _TUPLE, _RAFT_LIST, _DICT, _TREE, _SET, _ZSET, _STREAM, _EXPIRING = range(10)
+
+with suppress(LookupError):  # snapshots then `freeze` these types, which takes more memory
+    learn_layouts(
+        short_list=RedisList(),
+        long_list=LongList(),
+        members=RedisSet(),
+        sorted_set=SortedSet(),
+        expiring_hash=ExpiringHash(),
+        tree=TreeNode(),
+        stream=Stream(),
+        group=ConsumerGroup(0, 0),
+        consumer=Consumer("sample", 0),
+        delivery=Delivery(Consumer("sample", 0), 0, 0),
+    )
 
 
 def is_plain(value: Any, depth: int = 0) -> bool:

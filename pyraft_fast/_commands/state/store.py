@@ -37,6 +37,7 @@ from pyraft_fast._commands.state.background_jobs import BackgroundJobs
 from pyraft_fast._commands.state.behaviour import Behaviour
 from pyraft_fast._commands.state.codes import (
     ABSENT,
+    DATABASE,
     EXPIRING_HASH,
     HASH,
     LIBRARY,
@@ -49,7 +50,7 @@ from pyraft_fast._commands.state.codes import (
     freeze,
     thaw,
 )
-from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.state.databases import COUNT_FIRST, Databases
 from pyraft_fast._commands.state.field_expiry import FieldExpiry
 from pyraft_fast._commands.state.handler_warnings import DURATION_AS_DEADLINE
 from pyraft_fast._commands.state.interfaces import Key as Key
@@ -72,6 +73,7 @@ from pyraft_fast._limits import WARM_MAX
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._elements import count_between
 from pyraft_fast._native._entry import Packed
+from pyraft_fast._native._snapshot import StoreEncoder
 from pyraft_fast.errors import CommandError
 
 Due = tuple[int, str, Key]
@@ -665,8 +667,8 @@ class Context(Protocol):
 class Dump:
     """Yields (key, type code, plain value, deadline in ms or None), in the order of `data`.
 
-    Iterating over it, or over its parts (`snapshot.KeyedItems`), raises a CommandError that
-    names the key if a value has no plain form.
+    Iterating over it or encoding it raises a CommandError that names the key if a value has no
+    plain form.
     """
 
     __slots__ = ("_databases", "_libraries", "_scripts", "_watches", "data", "deadlines")
@@ -695,7 +697,7 @@ class Dump:
         yield from self.rest()
 
     def freeze(self, key: Any, value: Any) -> tuple[int, Any]:
-        """The type code and plain form of a key's value. All strings share one code."""
+        """The type code and plain form of a key's value."""
         try:
             return freeze(value)
         except CommandError as error:
@@ -709,14 +711,38 @@ class Dump:
         for key, deadline in self.deadlines.items():
             if key not in self.data:
                 yield key, ABSENT, None, deadline
+        yield from self._keyless_items()
+        if self._databases is not None:
+            yield from self._databases.dump()
+
+    def _keyless_items(self) -> Iterator[tuple[Any, int, Any, int | None]]:
         for sha, script in self._scripts.items():
             yield sha, SCRIPT, script, None
         for name, library in self._libraries.items():
             yield name, LIBRARY, library, None
         for watch, keys in self._watches:
             yield watch, WATCH, keys, None
+
+    def encode(
+        self, emit: Callable[[int, bytes], None], chunk_bytes_max: int, item_bytes_max: int
+    ) -> None:
+        """Encode the same items as chunks. Unlike iterating, this makes a fork copy no data."""
+        encoder = StoreEncoder(emit, chunk_bytes_max, item_bytes_max)
+        self._encode_own(encoder)
         if self._databases is not None:
-            yield from self._databases.dump()
+            if self._databases.count != COUNT_FIRST:
+                encoder.add_item(0, DATABASE, self._databases.count, None)
+            for store in self._databases.others():
+                other = store.dump_items()
+                if other.data or other.deadlines or other._watches:
+                    encoder.add_item(store.number, DATABASE, None, None)
+                    other._encode_own(encoder)
+        encoder.finish()
+
+    def _encode_own(self, encoder: StoreEncoder) -> None:
+        encoder.add_table(self.data, self.deadlines, self.freeze)
+        for key, code, plain, deadline in self._keyless_items():
+            encoder.add_item(key, code, plain, deadline)
 
 
 class TtlView(MutableMapping[Key, float]):

@@ -18,7 +18,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.watches import Watch
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._native import _keyspace
-from pyraft_fast._native._entry import Chunks, Packed, packed, unpacked
+from pyraft_fast._native._entry import Packed, packed, unpacked
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
 from tests.unit.commands.random_commands import FAMILIES, KEYS, Command, Dealer
@@ -42,9 +42,9 @@ def lying(store: Store) -> dict[Any, type]:
 
 def snapshot_of(store: Store) -> bytes:
     """The bytes of the store's items in a snapshot."""
-    dump = store.dump_items()
-    chunks = Chunks(dump.rest(), 1 << 20, dump.data, dump.deadlines, dump.freeze)
-    return chunks.take()[1]
+    chunks: list[bytes] = []
+    store.dump_items().encode(lambda _, chunk: chunks.append(chunk), 1 << 20, 1 << 20)
+    return b"".join(chunks)
 
 
 def cooled(store: Store) -> Store:

@@ -185,7 +185,7 @@ def test_any_store_comes_back(
         assert written(twin, FakeDisk()) == file
         items = list(snapshot.read_items(PATH, disk))
         snapshot.write_snapshot("/d/y.dat", META._replace(keys=len(data)), items, disk)
-        assert bytes(disk.files["/d/y.dat"].live) == file
+        assert list(snapshot.read_items("/d/y.dat", disk)) == items == list(store.dump_items())
     snapshot.write_snapshot("/d/z.dat", META, items, disk)
     assert shown(loaded(disk, "/d/z.dat")) == shown(store)
 

@@ -16,7 +16,7 @@ from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._limits import NESTING_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._native._entry import KIND_END, SNAPSHOT_ITEM_BYTES_MAX, Batch, packb, seal
 from pyraft_fast._storage import names, snapshot
-from pyraft_fast._storage.snapshot import Item, KeyedItems, PartialSnapshot
+from pyraft_fast._storage.snapshot import Item, PartialSnapshot, StoredItems
 from pyraft_fast.errors import (
     CommandError,
     DamagedFile,
@@ -74,11 +74,12 @@ def test_a_store_is_written_as_its_items_are():
     for key in ("key 7", "set", "gone"):
         store.set_deadline(key, 5)
     dump = store.dump_items()
-    assert isinstance(dump, KeyedItems)
+    assert isinstance(dump, StoredItems)
     disk = FakeDisk()
     snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), dump, disk)
     snapshot.write_snapshot(f"{FOLDER}/y.dat", meta(), list(dump), disk)
-    assert disk.files[f"{FOLDER}/x.dat"].live == disk.files[f"{FOLDER}/y.dat"].live
+    direct = list(snapshot.read_items(f"{FOLDER}/x.dat", disk))
+    assert direct == list(snapshot.read_items(f"{FOLDER}/y.dat", disk))
     store.put("bad", {1, 2})
     with pytest.raises(CommandError, match=r"^key 'bad': a value of type set cannot be stored"):
         snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), dump, disk)
@@ -293,7 +294,7 @@ def test_a_snapshot_of_a_newer_program_is_no_damage(monkeypatch):
     disk = FakeDisk()
     put(disk, 10)
     with monkeypatch.context() as newer:
-        newer.setattr(snapshot, "VERSION", snapshot.VERSION_LEVEL_6 + 1)
+        newer.setattr(snapshot, "VERSION", snapshot.VERSION_LEVEL_7 + 1)
         path = put(disk, 20)
     for read in (snapshot.verify_snapshot, snapshot.read_meta):
         with pytest.raises(NewerFile, match=r"_20\.dat was written by a newer .* leave its files"):
