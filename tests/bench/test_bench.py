@@ -35,8 +35,9 @@ def bench(folder: Path, *flags: str) -> subprocess.Popen[str]:
     [
         {"table": 30, "program": 15, "idle": 6, "million": 7, "failover": 1},
         {"commands": 40, "custom": 4, "latency": 15, "pauses": 6, "waiting": 4, "start": 2},
+        {"snapshot": 18},
     ],
-    ids=["manual", "others"],
+    ids=["manual", "others", "snapshot"],
 )
 def test_suites_give_all_their_figures_and_leave_nothing_behind(
     tmp_path: Path, expected: dict[str, int]
@@ -48,7 +49,8 @@ def test_suites_give_all_their_figures_and_leave_nothing_behind(
     assert not whole["notes"]
     assert Counter(figure["suite"] for figure in whole["figures"]) == expected
     for figure in whole["figures"]:
-        assert figure["median"] > 0 or figure["unit"] in (" bytes", " %"), figure
+        may_be_zero = figure["unit"] in (" bytes", " %") or figure["row"].startswith("added by")
+        assert figure["median"] > 0 or may_be_zero, figure
         assert f"| {figure['row']} " in output
     assert page.count('class="bar"') == len(whole["figures"])
     assert sorted(os.listdir(tmp_path)) == ["h", "j"]

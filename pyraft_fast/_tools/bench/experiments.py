@@ -71,14 +71,20 @@ def many_keys(session: Session, server: Server) -> None:
     session.record(f"restart with {keys:,} keys", server, " s", _start_seconds(server, leader))
 
 
+def fill_shop(server: Server, count: int) -> None:
+    """Give the machine of `shop` that many models."""
+    with Client(server.port()) as client:
+        for first in range(0, count, FILL_ITEMS):
+            client.ask("SHOP.FILL", str(first), str(min(FILL_ITEMS, count - first)))
+
+
 def models(session: Session, server: Server) -> None:
     """Measure a machine with many pydantic models and three indexes; see `shop`."""
     count = session.options.many_keys
     if not session.has_memory_for(2 * count):
         return
+    fill_shop(server, count)
     with Client(server.port()) as client:
-        for first in range(0, count, FILL_ITEMS):
-            client.ask("SHOP.FILL", str(first), str(min(FILL_ITEMS, count - first)))
         client.ask("SAVE")
     server.kill_node(0)
     server.start_nodes([0])
@@ -113,7 +119,7 @@ def _snapshot_pause_ms(server: Server, workload: Workload, seconds: float) -> fl
     """Return the leader's longest pause while it writes a snapshot at half its highest rate."""
     rate = server.load(workload, seconds)["rate"] / 2
     load = partial(server.load, workload, PAUSE_SECONDS_MAX, rate)
-    with _in_background(load), Client(server.port()) as client:
+    with in_background(load), Client(server.port()) as client:
         time.sleep(seconds)
         before = int(client.info()["snapshot_index"])
 
@@ -137,13 +143,13 @@ def pauses(session: Session, server: Server) -> None:
         "values of 32 MiB": partial(server.load, large, seconds),
     }
     for title, heavy_client in heavy_clients.items():
-        with _in_background(heavy_client) as child, Client(server.port()) as client:
+        with in_background(heavy_client) as child, Client(server.port()) as client:
             pause_ms = _longest_pause_ms(client, lambda: not child.is_alive())
         session.record(f"longest pause beside {title}", server, " ms", pause_ms)
 
 
 @contextlib.contextmanager
-def _in_background(function: Callable[[], object]) -> Iterator[BaseProcess]:
+def in_background(function: Callable[[], object]) -> Iterator[BaseProcess]:
     """Run a function in a child process. In a thread it would delay our own measurements."""
 
     def run() -> None:

@@ -157,7 +157,7 @@ def _parser() -> argparse.ArgumentParser:
         "--many-keys",
         type=count,
         metavar="KEYS",
-        help="that for million, models, memory, pauses and keys",
+        help="that for million, models, memory, snapshot, pauses and keys",
     )
     add("--json", metavar="FILE", type=_file, help="save every run as JSON")
     add("--html", metavar="FILE", type=_file, help="save a page with charts")

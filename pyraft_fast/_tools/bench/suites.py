@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from pyraft_fast._tools.bench import experiments, workloads
+from pyraft_fast._tools.bench import experiments, snapshot_memory, workloads
 from pyraft_fast._tools.bench.generator import Run, time_calls
 from pyraft_fast._tools.bench.processes import CpuMeter
 from pyraft_fast._tools.bench.protocols import LOOPBACK, NUMBER, TIMEOUT_SECONDS
@@ -189,6 +189,7 @@ SUITES: Final[dict[str, Callable[[Session], None]]] = {
     "failover": lambda session: session.each(["ours-3"], experiments.failover),
     "start": lambda session: session.each(ONE_NODE, experiments.start),
     "memory": _memory,
+    "snapshot": snapshot_memory.suite,
     "pauses": lambda session: session.each(ONE_NODE, experiments.pauses),
     "waiting": lambda session: session.each((*REDIS, "ours-3"), experiments.waiting),
     "latency": _latency,
