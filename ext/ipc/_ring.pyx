@@ -49,6 +49,7 @@ cdef extern from "ring_atomics.h" nogil:
     int ring_read_notice(const ring_control* control, uint64_t* words)
     uint64_t ring_forks
     int ring_count_forks()
+    void ring_forked()
 
 cdef enum:
     FRAME_BYTES = 8  # length and flags before each frame's bytes
@@ -69,6 +70,7 @@ SIZE_MIN = 4096
 
 if ring_count_forks():
     raise MemoryError("no room to be told of forks")
+os.register_at_fork(after_in_child=lambda: ring_forked())  # our own forks run no C handlers
 
 
 cdef inline uint64_t align8(uint64_t length) noexcept nogil:

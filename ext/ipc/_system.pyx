@@ -5,6 +5,8 @@ A wakeup is a descriptor. Two signals in a row wake its reader once. Callers imp
 by name, which lets the simulator replace them.
 """
 
+import os
+
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.exc cimport PyErr_SetFromErrno
@@ -89,11 +91,13 @@ cdef extern from *:
     }
     """
     void set_crash_flag(unsigned char* flag) noexcept
+    void forget_crash_flag() noexcept
     int PyThreadState_SetAsyncExc(unsigned long thread, PyObject* kind)
     void give_back() noexcept nogil
     int leave_with(int status) noexcept
 
 IS_LINUX, STEADY_CLOCK = is_linux, steady_clock
+os.register_at_fork(after_in_child=lambda: forget_crash_flag())  # our own forks run no C handlers
 
 
 def now_ms():

@@ -399,8 +399,10 @@ class Settings:
     )
     log_max: int | None = _setting(
         "--log-max N",
-        f"commands between two snapshots (default: {common.LOG_MAX_DEFAULT}, and a log as "
-        "large as the data)",
+        "most commands between two snapshots (default: a snapshot is due when replaying the log "
+        "would take 5 s and twice as long as loading the last one; after "
+        f"{common.LOG_MAX_DEFAULT} commands if the log exceeds 256 MB and that snapshot; after 3 "
+        "million, or more for large data; and after 1 GB)",
         number(1, COMMANDS_MAX, "commands"),
         "raft-log-max",
         lambda count: str(count or common.CONF_LOG_MAX),

@@ -11,9 +11,8 @@ from collections.abc import Callable, Sequence
 from multiprocessing.connection import Connection
 from typing import Final, NoReturn
 
-from pyraft_fast._fork import fork
+from pyraft_fast._fork import fork_for_program
 from pyraft_fast._ipc.spawn import describe_exit
-from pyraft_fast._platform import IS_LINUX, signal_when_orphaned
 
 ORPHAN_SECONDS: Final = 1.0  # beyond its limit, after which a call ends its child
 
@@ -32,11 +31,8 @@ class Sandbox:
         with theirs:
             for end in (ours, theirs):
                 os.set_blocking(end.fileno(), True)  # whatever the program's default timeout is
-            end_with_parent = signal_when_orphaned(signal.SIGKILL) if IS_LINUX else None
-            self._pid = fork()
+            self._pid = fork_for_program()
             if not self._pid:
-                if end_with_parent is not None:
-                    end_with_parent()
                 ours.close()
                 _serve(theirs, lambda place: function(calls[place]), seconds_max)
         self._connection = ours
@@ -73,6 +69,7 @@ class Sandbox:
 def _serve(connection: Connection, run: Callable[[int], bytes], seconds_max: float) -> NoReturn:
     try:
         gc.freeze()  # a collection would copy every page that it marks
+        gc.enable()
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGALRM, signal.SIG_DFL)  # works even if a call keeps the GIL
         while True:

@@ -21,18 +21,23 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Reply, Words, option
 from pyraft_fast._fork import detach, fork
 from pyraft_fast._limits import BACKUPS_MAX, KIB
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._rdb.files import RdbLibrary, write_file
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.snapshots.backups import IDLE_SECONDS
+from pyraft_fast._server.snapshots.stall_watch import StallWatch
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NO_REPLY, Status
 
+logger = get_logger(__name__)
+
 COMMANDS: Final = Commands("server")
 PIECE_BYTES: Final = 64 * KIB
 POLL_SECONDS: Final = 0.01  # while the client is not reading
+STALL_SECONDS: Final = IDLE_SECONDS + 10  # the child also sleeps while it waits for the client
 
 
 @COMMANDS.connection(
@@ -65,6 +70,7 @@ class Export(ParkedReply):
         self._connection = connection
         self._loop = connection.front.loop
         self._pipe = self._pid = 0
+        self._watch: StallWatch | None = None
         read = Call(["raft.clock"], 0, Future())
         read.read_mode = connection.front.read_queue.strict
         read.future.add_done_callback(lambda done: self._loop.call_soon(self._start, done.value))
@@ -87,8 +93,15 @@ class Export(ParkedReply):
             self.leave(TryAgain(f"cannot start the transfer: {failure.strerror}"))
         else:
             self._loop.add_reader(self._pipe, self._forward)
+            self._watch = StallWatch(self._loop, self._pid, STALL_SECONDS, self._give_up)
+
+    def _give_up(self) -> None:
+        logger.warning("an RDB transfer was ended because its process hung; request it again")
+        self.leave(NO_REPLY)
 
     def _forward(self) -> None:
+        if self._watch is not None:
+            self._watch.note_progress()
         piece = os.read(self._pipe, PIECE_BYTES)
         self._connection.emit({"bypass": piece})
         if not piece:
@@ -111,6 +124,8 @@ class Export(ParkedReply):
         """End the transfer, whether or not it is complete, and close the connection."""
         if not self.set(NO_REPLY if self._pid else answer):
             return
+        if self._watch is not None:
+            self._watch.cancel()
         if self._pipe:
             self._loop.remove_reader(self._pipe)
             os.close(self._pipe)

@@ -1,4 +1,4 @@
-"""Decides when to take a snapshot, and tracks who is waiting for one. `snapshot` writes it."""
+"""Starts the snapshots that are due (`policy`) or wanted, and tracks who is waiting for one."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.snapshots.backups import Backups
+from pyraft_fast._server.snapshots.policy import LogGrowth, bytes_left, share_of_limit
+from pyraft_fast._server.snapshots.replay_cost import ReplayCost
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter, Waiter, fail_all
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._storage.names import TEMPORARY
@@ -24,6 +26,7 @@ from pyraft_fast.future import Future
 logger = get_logger(__name__)
 
 LATER_SECONDS: Final = 0.05  # before checking again whether a snapshot can start
+NO_GROWTH: Final = LogGrowth(0, 0, 0, 0.0)
 
 
 class SnapshotScheduler:
@@ -47,12 +50,18 @@ class SnapshotScheduler:
         self.index = 0  # the last entry in the newest snapshot
         self.seconds = 0  # when this process last wrote a snapshot
         self.check_at_bytes = 0  # none is due while the applier's `log_bytes` are fewer
-        self._inside = (0, 0)  # commands and log bytes of the one being written
+        self._replay_cost = ReplayCost(rows, system)
+        self._inside = NO_GROWTH  # what the one being written covers
         self._wanted: list[Waiter] = []  # need a snapshot that starts after their request
 
     def write_if_due(self) -> None:
         """Start a snapshot if the log has grown enough since the last one."""
-        left = self.writer.bytes_left(*self._applier.behind(self.index), self._settings.log_max)
+        if self.writer.busy:
+            return
+        growth = LogGrowth(*self._applier.behind(self.index), self._replay_cost.seconds())
+        member_ids = [member.nid for member in self._applier.members.members]
+        share = share_of_limit(self._settings.nid, member_ids, self._applier.time_ms)
+        left = bytes_left(growth, self.writer.last_bytes, self._settings.log_max, share)
         self.check_at_bytes = self._applier.log_bytes + left
         is_due = left <= 0 and self.writer.may_start
         if is_due and not (self._state.is_partial() or self._state.is_ending()):
@@ -61,9 +70,17 @@ class SnapshotScheduler:
     def write(self, waiters: list[Waiter]) -> None:
         """Start a snapshot, and notify `waiters` when it is done. None may be in progress."""
         self.writer.wait(waiters)
+        self.writer.restart = self._write_again
         self._rows.used_anew()
-        self._inside = self._applier.commands, self._applier.log_bytes
+        self._inside = LogGrowth(*self._applier.behind(self.index), self._replay_cost.update())
         self.writer.start(self._applier.meta(self._link.cluster), self._store.dump_items)
+
+    def _write_again(self, waiters: list[Waiter]) -> None:
+        """Replace a snapshot whose child hung."""
+        if not waiters:
+            self.ask()
+            return
+        self._want_all(waiters)
 
     def write_aside(self, path: str) -> None:
         """Write the data to a file that the node never loads."""
@@ -80,15 +97,22 @@ class SnapshotScheduler:
 
     def want(self, future: Future, copy_to: str | None) -> None:
         """Request a fresh snapshot. It starts after the one in progress, if any."""
-        self._wanted.append((future, copy_to))
-        if len(self._wanted) == 1:
+        self._want_all([(future, copy_to)])
+
+    def _want_all(self, waiters: list[Waiter]) -> None:
+        is_scheduled = bool(self._wanted)
+        self._wanted += waiters
+        if not is_scheduled:
             self._write_wanted()
 
     def save_copy(self, saved: Future, path: str) -> bool:
         """Like `want`. Returns whether the snapshot has started at once."""
         is_free = not self.writer.busy
         self.want(saved, path)
-        return is_free and self.writer.busy
+        has_started = is_free and self.writer.busy
+        if has_started:
+            self.writer.restart = None  # the caller may go on to change what it wants saved
+        return has_started
 
     def _write_wanted(self) -> None:
         """Start one snapshot for all waiters, as soon as none is being written or loaded."""
@@ -107,7 +131,8 @@ class SnapshotScheduler:
         fail_all(wanted, error)
 
     def _taken(self, path: str, index: int, term: int) -> None:
-        self._applier.discount(*self._inside)
+        self._applier.discount(self._inside.commands, self._inside.nbytes)
+        self._replay_cost.discount(self._inside.seconds)
         self.known(index)
         self.seconds = self._system.wall_ms() // 1000
         logger.debug("snapshot of entry %d written to %s", index, path)
@@ -121,7 +146,8 @@ class SnapshotScheduler:
 
     def loaded(self) -> None:
         """Record that the data were loaded from a snapshot, at startup or from a peer."""
-        self._inside = 0, 0  # the new counts include nothing from a snapshot in progress
+        self._replay_cost.discount(self._replay_cost.update())
+        self._inside = NO_GROWTH  # the new counts include nothing from a snapshot in progress
         self.known(self._applier.index)
 
     def stop(self) -> None:

@@ -7,7 +7,8 @@ flush the parent's buffers a second time. Before each record, it checks that the
 alive.
 
 A failure is logged with its cause, such as a full disk or a key that cannot be encoded. No data are
-lost: the log is kept, and the snapshot is retried later.
+lost: the log is kept, and the snapshot is retried later. A child that hangs (see `_fork`) is
+killed, and the snapshot starts again at once.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NoReturn
 
-from pyraft_fast import common
-from pyraft_fast._fork import detach, fork
-from pyraft_fast._limits import MIB, SNAPSHOT_ENTRIES_MAX
+from pyraft_fast._fork import detach, fork, kill_and_reap
+from pyraft_fast._limits import MIB
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._server.snapshots.stall_watch import StallWatch
 from pyraft_fast._storage.disk import FULL, Disk, read_exactly, replace_file
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
@@ -37,12 +38,9 @@ RETRY_SECONDS: Final = 60.0  # before the next automatic attempt after a failure
 FULL_SECONDS: Final = 5.0  # retry sooner on a full disk, because a snapshot frees log space
 EXIT_FULL: Final = 2  # the child's exit status if the disk is full
 REAP_SECONDS: Final = 0.01
+STALL_SECONDS: Final = 5.0  # that a child may sleep; doubles with each that is killed in a row
+RESTARTS_MAX: Final = 3  # in a row, before the waiters get an error
 DONE: Final = b"ok"
-
-LOG_BYTES_MIN: Final = 256 * MIB  # log growth between snapshots; at least the last one's size
-LOG_BYTES_MAX: Final = 1024 * MIB
-LOG_COMMANDS_MAX: Final = 3_000_000  # a restart replays a few million commands per second
-ITEM_BYTES: Final = 100  # size of a small key in a snapshot; loading it costs about one command
 
 Taken = Callable[[str, int, int], None]
 Waiter = tuple[Future, str | None]  # the future for the path, and where to copy the file first
@@ -76,6 +74,10 @@ class SnapshotWriter:
         self.forks = self.last_fork_us = 0
         self.last_bytes = 0  # size of the newest snapshot
         self._began = 0.0
+        self._watch: StallWatch | None = None
+        self._stalls = 0  # children that have hung since the last success
+        # Takes over the waiters of a child that hung. None if later data are of no use to them.
+        self.restart: Callable[[list[Waiter]], None] | None = None
 
     @property
     def busy(self) -> bool:
@@ -117,23 +119,7 @@ class SnapshotWriter:
         self._pid, self._pipe, self._meta, self._path = pid, reader, meta, path
         self._result = b""
         self._loop.add_reader(reader, self._readable)
-
-    def bytes_left(self, commands: int, nbytes: int, entries: int, commands_max: int | None) -> int:
-        """The least that the log must still grow by until a snapshot is due. It may be negative.
-
-        The number of commands decides. Unless the user has set `commands_max`, the log must also be
-        large enough to justify a snapshot. The limit on entries always applies, because the log
-        must reach back to the newest snapshot. A command or an entry counts as one byte.
-        """
-        entries_left = SNAPSHOT_ENTRIES_MAX - entries
-        if commands_max or common.CONF_LOG_MAX != common.LOG_MAX_DEFAULT:
-            return min(entries_left, (commands_max or common.CONF_LOG_MAX) - commands)
-        return min(
-            entries_left,
-            max(LOG_COMMANDS_MAX, self.last_bytes // ITEM_BYTES) - commands,
-            LOG_BYTES_MAX - nbytes,  # a few commands with large values make a long log, too
-            max(common.LOG_MAX_DEFAULT - commands, max(LOG_BYTES_MIN, self.last_bytes) - nbytes),
-        )
+        self._watch = StallWatch(self._loop, pid, STALL_SECONDS * 2**self._stalls, self._stalled)
 
     def measure(self, path: str) -> None:
         """Record the size of the newest snapshot, which is at `path`."""
@@ -154,10 +140,35 @@ class SnapshotWriter:
         if data and len(self._result) < RESULT_BYTES_MAX:
             self._result += data
             return
-        self._loop.remove_reader(self._pipe)
-        os.close(self._pipe)
-        self._pipe = -1
+        self._stop_listening()
         self._reap()
+
+    def _stop_listening(self) -> None:
+        if self._watch is not None:
+            self._watch.cancel()
+            self._watch = None
+        if self._pipe >= 0:
+            self._loop.remove_reader(self._pipe)
+            os.close(self._pipe)
+            self._pipe = -1
+
+    def _stalled(self) -> None:
+        self._kill()
+        self._stalls += 1
+        cause = "the writing process hung, probably on a lock of one of the program's threads"
+        if self.restart is None or self._stalls > RESTARTS_MAX:
+            self._finish(cause)
+            return
+        logger.warning("the snapshot starts again: %s", cause)
+        waiters, self._waiters = self._waiters, []
+        self.restart(waiters)
+
+    def _kill(self) -> None:
+        self._stop_listening()
+        if self._pid:
+            kill_and_reap(self._pid)
+            self._pid = 0
+            self._discard()
 
     def _reap(self) -> None:
         """Collect the child, which has closed its pipe and is about to exit."""
@@ -177,9 +188,7 @@ class SnapshotWriter:
         elif self._result:
             self._finish(self._result.decode("utf-8", "replace"))
         else:
-            self._finish(
-                f"the writing process ended with status {os.waitstatus_to_exitcode(status)}"
-            )
+            self._finish(_describe_death(os.waitstatus_to_exitcode(status)))
 
     def _finish(self, error: str) -> None:
         waiters, self._waiters = self._waiters, []
@@ -195,6 +204,7 @@ class SnapshotWriter:
             logger.error("snapshot failed, the log is kept: %s", error)
             fail_all(waiters, StorageError(f"snapshot failed: {error}"))
             return
+        self._stalls = 0
         self.measure(self._path)
         self._taken(self._path, meta.index, meta.term)
         for future, copy_to in waiters:
@@ -207,17 +217,7 @@ class SnapshotWriter:
 
     def stop(self) -> None:
         """Kill the child if it is still writing, and notify the waiters."""
-        if self._pipe >= 0:
-            self._loop.remove_reader(self._pipe)
-            os.close(self._pipe)
-            self._pipe = -1
-        if self._pid:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self._pid, signal.SIGKILL)
-            with contextlib.suppress(ChildProcessError):
-                os.waitpid(self._pid, 0)
-            self._pid = 0
-            self._discard()
+        self._kill()
         waiters, self._waiters = self._waiters, []
         fail_all(waiters, StorageError("the node stopped before the snapshot was written"))
 
@@ -228,6 +228,13 @@ class SnapshotWriter:
         """
         with contextlib.suppress(OSError):
             os.unlink(self._path + TEMPORARY)
+
+
+def _describe_death(status: int) -> str:
+    text = f"the writing process ended with status {status}"
+    if status == -signal.SIGKILL:
+        return f"{text}; if memory ran out, give the node more, or lower its --maxmemory"
+    return text
 
 
 def fail_all(waiters: list[Waiter], error: RaftException) -> None:

@@ -5,16 +5,14 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
-import signal
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import IO, Any, Final, NoReturn
 
-from pyraft_fast._fork import detach, fork
+from pyraft_fast._fork import detach, fork_for_program, kill_and_reap
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast._platform import IS_LINUX, signal_when_orphaned
 from pyraft_fast.errors import CommandError, StorageError
 
 SECONDS_MAX: Final = 3600
@@ -28,12 +26,8 @@ class ForkedJob:
     def __init__(self, function: Callable[[], Iterable[Any]], folder: str) -> None:
         self._file = tempfile.TemporaryFile(dir=folder or ".")  # noqa: SIM115 - see `close`
         parent = os.getpid()
-        # A function that keeps the GIL would also stop `_watch`.
-        end_with_parent = signal_when_orphaned(signal.SIGKILL) if IS_LINUX else None
-        self._pid = fork()
+        self._pid = fork_for_program()
         if not self._pid:
-            if end_with_parent is not None:
-                end_with_parent()
             _run(function, self._file, parent)
 
     @property
@@ -63,9 +57,7 @@ class ForkedJob:
     def close(self) -> None:
         """End the child and free the file."""
         if self.is_running:
-            with contextlib.suppress(ProcessLookupError, ChildProcessError):
-                os.kill(self._pid, signal.SIGKILL)
-                os.waitpid(self._pid, 0)
+            kill_and_reap(self._pid)
         self._file.close()
 
 

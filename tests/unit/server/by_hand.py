@@ -69,7 +69,9 @@ class Children:
 
         patch.setattr(snapshot.SnapshotWriter, "start", watched)
         patch.setattr(snapshot, "fork", lambda: next(PIDS))
-        replaced = {"pipe": self._make_pipe, "kill": self._kill, "waitpid": self._waitpid}
+        patch.setattr(snapshot, "kill_and_reap", self._kill)
+        patch.setattr(snapshot, "StallWatch", lambda *_: None)
+        replaced = {"pipe": self._make_pipe, "waitpid": self._waitpid}
         patch.setattr(snapshot, "os", SimpleNamespace(**{**vars(os), **replaced}))
         for sync in ("fdatasync", "fsync_dir"):  # these tests have no power cuts
             patch.setattr(type(OS_DISK), sync, lambda *_: None)
@@ -85,11 +87,10 @@ class Children:
         self.alive.append(child)
         self._all[child.pid] = child
 
-    def _kill(self, pid: int, number: int) -> None:
-        assert number == signal.SIGKILL
+    def _kill(self, pid: int) -> None:
         child = self._all[pid]
         if child in self.alive:
-            child.end(b"", number)
+            child.end(b"", signal.SIGKILL)
             self.alive.remove(child)
 
     def _waitpid(self, pid: int, _: int) -> tuple[int, int]:

@@ -18,7 +18,7 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._fork import NICENESS
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.process import engine
-from pyraft_fast._server.snapshots import loader, snapshot
+from pyraft_fast._server.snapshots import loader, policy, snapshot
 from pyraft_fast._storage.snapshot import read_items, read_meta
 from pyraft_fast.errors import StartError, StorageError, TryAgain
 from pyraft_fast.future import Future
@@ -148,7 +148,7 @@ def test_by_default_a_snapshot_also_waits_for_a_log_that_is_worth_it(
     log = FakeLog()
     monkeypatch.setattr(common, "CONF_LOG_MAX", 50)
     monkeypatch.setattr(common, "LOG_MAX_DEFAULT", 50)
-    monkeypatch.setattr(snapshot, "LOG_BYTES_MIN", 100_000)
+    monkeypatch.setattr(policy, "LOG_BYTES_MIN", 100_000)
     with running(tmp_path, log) as node, node.client() as client:
         client.ask(*["INCR n"] * 60)
         writer = node.engine._service.shard.saving.writer
@@ -156,13 +156,13 @@ def test_by_default_a_snapshot_also_waits_for_a_log_that_is_worth_it(
         client.ask(*["SET k " + 40_000 * "x"] * 3)
         eventually(lambda: log.snapshots)
         assert writer.last_bytes == os.path.getsize(log.snapshots[0][0])
-        monkeypatch.setattr(snapshot, "LOG_COMMANDS_MAX", 60)  # these would be slow to replay
+        monkeypatch.setattr(policy, "LOG_COMMANDS_MAX", 60)  # these would be slow to replay
         client.ask(*["INCR n"] * 70)
         assert not writer.busy and len(log.snapshots) == 1, "to load the data takes longer"
-        monkeypatch.setattr(snapshot, "ITEM_BYTES", 1000)
+        monkeypatch.setattr(policy, "ITEM_BYTES", 1000)
         client.ask(*["INCR n"] * 70)
         eventually(lambda: len(log.snapshots) == 2)
-        monkeypatch.setattr(snapshot, "LOG_COMMANDS_MAX", 10_000)
+        monkeypatch.setattr(policy, "LOG_COMMANDS_MAX", 10_000)
         monkeypatch.setattr(common, "CONF_LOG_MAX", 60)  # if the user sets it, only commands count
         client.ask(*["INCR n"] * 70)
         eventually(lambda: len(log.snapshots) == 3)
@@ -185,7 +185,7 @@ def test_a_few_large_values_make_a_log_long_enough(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     log = FakeLog()
-    monkeypatch.setattr(snapshot, "LOG_BYTES_MAX", 100_000)
+    monkeypatch.setattr(policy, "LOG_BYTES_MAX", 100_000)
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k " + 40_000 * "x")
         assert not node.engine._service.shard.saving.writer.busy and log.snapshots == []
@@ -198,7 +198,7 @@ def test_the_log_never_forgets_what_no_snapshot_holds(
 ) -> None:
     """This holds for tiny entries too: beyond that count, the oldest could not be located."""
     log = FakeLog()
-    monkeypatch.setattr(snapshot, "SNAPSHOT_ENTRIES_MAX", 20)
+    monkeypatch.setattr(policy, "SNAPSHOT_ENTRIES_MAX", 20)
     with running(tmp_path, log) as node, node.client() as client:
         eventually(lambda: client.ask("INCR n") and len(log.snapshots) >= 2)
         first, second = (index for _, index, _ in log.snapshots[:2])

@@ -1,0 +1,79 @@
+"""When an automatic snapshot is due.
+
+All nodes apply the same log, so they reach a limit together. If they also forked together, a lack
+of memory would hit a majority. Therefore a node of a cluster starts during the last quarter before
+the limit, as soon as the log's clock says that it is its turn:
+
+    seconds   0    5         20   25        40   45        60
+    starts    [ a  ]         [ b  ]         [ c  ]         [ a ...
+
+If the log grows too fast to wait for that, each node has its own point in that quarter: a starts
+at 100 % of the limit, b at 92 % and c at 83 %.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+from pyraft_fast import common
+from pyraft_fast._limits import MIB, SNAPSHOT_ENTRIES_MAX
+
+LOG_BYTES_MIN: Final = 256 * MIB  # log growth between snapshots; at least the last one's size
+LOG_BYTES_MAX: Final = 1024 * MIB
+LOG_COMMANDS_MAX: Final = 3_000_000  # a restart replays a few million cheap commands per second
+ITEM_BYTES: Final = 100  # size of a small key in a snapshot; loading it costs about one command
+REPLAY_SECONDS_MIN: Final = 5.0  # a shorter replay is not worth a snapshot
+REPLAY_SECONDS_PER_BYTE: Final = 2 / (100 * MIB)  # of the last snapshot; twice what loading takes
+
+EARLIEST_SHARE: Final = 0.75
+TURN_MS: Final = 20_000
+START_WINDOW_MS: Final = 5_000  # the rest of a turn is for finishing
+
+
+class LogGrowth(NamedTuple):
+    """What has been applied since the newest snapshot."""
+
+    commands: int
+    nbytes: int
+    entries: int
+    seconds: float  # that the commands took, and would take again after a restart
+
+
+def share_of_limit(nid: str, member_ids: Collection[str], time_ms: int) -> float:
+    """The share of the limits at which a node starts a snapshot, at this time of the log."""
+    count = len(member_ids)
+    if count < 2 or nid not in member_ids:
+        return 1.0
+    rank = sorted(member_ids).index(nid)
+    turn, elapsed_ms = divmod(time_ms, TURN_MS)
+    if turn % count == rank and elapsed_ms < START_WINDOW_MS:
+        return EARLIEST_SHARE
+    return 1 - (1 - EARLIEST_SHARE) * rank / count
+
+
+def bytes_left(growth: LogGrowth, snapshot_bytes: int, log_max: int | None, share: float) -> int:
+    """The least that the log must still grow by until a snapshot is due. It may be negative.
+
+    `snapshot_bytes` is the size of the newest one. A command or an entry counts as one byte.
+    """
+
+    def left(limit: int, used: int) -> int:
+        return math.ceil(limit * share) - used
+
+    # This limit always applies, because the log must reach back to the newest snapshot.
+    entries_left = left(SNAPSHOT_ENTRIES_MAX, growth.entries)
+    commands_left = left(log_max or common.CONF_LOG_MAX, growth.commands)
+    if log_max or common.CONF_LOG_MAX != common.LOG_MAX_DEFAULT:
+        return min(entries_left, commands_left)
+
+    seconds_max = max(REPLAY_SECONDS_MIN, snapshot_bytes * REPLAY_SECONDS_PER_BYTE)
+    if growth.commands and growth.seconds >= share * seconds_max:
+        return 0
+    return min(
+        entries_left,
+        left(max(LOG_COMMANDS_MAX, snapshot_bytes // ITEM_BYTES), growth.commands),
+        left(LOG_BYTES_MAX, growth.nbytes),  # a few commands with large values make a long log, too
+        max(commands_left, left(max(LOG_BYTES_MIN, snapshot_bytes), growth.nbytes)),
+    )

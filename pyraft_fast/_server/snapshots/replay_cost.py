@@ -1,0 +1,54 @@
+"""Estimates how long a restart would take to replay the log since the newest snapshot.
+
+Neither bytes nor commands tell that: one RESTORE or script can cost as much as a million SETs. The
+statistics of `INFO commandstats` do, at no cost to the hot path.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast._ipc.system import System
+from pyraft_fast._server.dispatch.table import DispatchTable
+
+UPDATE_SECONDS: Final = 0.5
+
+
+class ReplayCost:
+    """Adds up the time that logged commands have taken. Loop thread only."""
+
+    def __init__(self, rows: DispatchTable, system: System) -> None:
+        self._rows = rows
+        self._system = system
+        self._seen_ns: dict[str, int] = {}  # by command
+        self._seconds = 0.0
+        self._update_at = 0.0
+
+    def seconds(self) -> float:
+        """The sum, which may be half a second old."""
+        if self._system.monotonic() >= self._update_at:
+            return self.update()
+        return self._seconds
+
+    def update(self) -> float:
+        """Bring the sum up to date, and return it."""
+        self._update_at = self._system.monotonic() + UPDATE_SECONDS
+        for name, stats in self._rows.command_stats.copy().items():
+            total_ns = stats.times.sum_ns
+            added_ns = total_ns - self._seen_ns.get(name, 0)
+            if added_ns < 0:  # CONFIG RESETSTAT
+                added_ns = total_ns
+            self._seen_ns[name] = total_ns
+            if added_ns and self._is_logged(name):
+                self._seconds += added_ns / 1e9
+        return self._seconds
+
+    def discount(self, seconds: float) -> None:
+        """Subtract what a new snapshot covers."""
+        self._seconds = max(0.0, self._seconds - seconds)
+
+    def _is_logged(self, name: str) -> bool:
+        row = self._rows.known.get(name) or self._rows.find(name)
+        if row is None or row.spec is None:  # the log has commands that clients cannot send
+            return True
+        return name == "exec" or bool(row.spec.logged)

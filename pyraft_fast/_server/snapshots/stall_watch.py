@@ -1,0 +1,39 @@
+"""Notices a forked child that waits for a lock which nobody will release; see `_fork`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast._fork import SleepMeter
+
+CHECKS: Final = 10  # within the time limit
+
+
+class StallWatch:
+    """Calls `on_stall` once, when process `pid` has slept for `seconds_max`. Loop thread only."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, pid: int, seconds_max: float,
+        on_stall: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self._loop = loop
+        self._meter = SleepMeter(pid)
+        self._seconds_max = seconds_max
+        self._on_stall = on_stall
+        self._timer = loop.call_later(seconds_max / CHECKS, self._check)
+
+    def note_progress(self) -> None:
+        """Start counting anew."""
+        self._meter.reset()
+
+    def cancel(self) -> None:
+        """Stop watching."""
+        self._timer.cancel()
+
+    def _check(self) -> None:
+        if self._meter.seconds() >= self._seconds_max:
+            self._on_stall()
+        else:
+            self._timer = self._loop.call_later(self._seconds_max / CHECKS, self._check)
