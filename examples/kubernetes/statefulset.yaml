@@ -72,7 +72,7 @@ spec:
           lifecycle:
             preStop: # services take a moment to stop sending new clients to a pod
               exec: {command: [sleep, "5"]}
-          resources: # all data are in memory, and a snapshot may need as much again for a while
+          resources: # all data are in memory, and writes during a snapshot may copy most of them
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}
           securityContext:

@@ -17,6 +17,7 @@ from pyraft_fast._tools.bench.workloads import VALUE, Workload
 
 SAMPLE_SECONDS: Final = 0.005
 PIPELINE: Final = 16
+WARM_UP_COMMANDS: Final = 20_000
 TYPES: Final = {
     "strings": workloads.SET,
     "small hashes": workloads.NEW_HASH,
@@ -47,9 +48,9 @@ def _measure_type(title: str, session: Session, server: Server) -> None:
     workload = Workload(WRITES[title], count, depth=PIPELINE)
     load = partial(server.load, workload, experiments.PAUSE_SECONDS_MAX)
     with Client(server.port()) as client:
-        index = client.info()["index"]
+        under_way = _commands(client) + WARM_UP_COMMANDS
         with experiments.in_background(load):
-            server.wait_until(lambda: int(client.info()["index"]) > int(index) + workload.clients)
+            server.wait_until(lambda: _commands(client) > under_way)
             added = max(0, _peak_bytes(server) - before)
     session.record(f"added by a snapshot of {title}, under writes", server, " MB", added / 1e6)
 
@@ -81,6 +82,10 @@ def _peak_bytes(server: Server) -> int:
             time.sleep(SAMPLE_SECONDS)
         saving.result()
     return peak
+
+
+def _commands(client: Client) -> int:
+    return int(client.info()["total_commands_processed"])
 
 
 def _is_saving(client: Client) -> bool:
