@@ -12,7 +12,7 @@ from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, Final
 
 _HEAP_SPARE: Final = 64
-_HEAP_WALK_COST: Final = 16  # deadlines that a `DueCount` takes in the time of one heap item
+_HEAP_WALK_COST: Final = 64  # deadlines that a `DueCount` takes in the time of one heap item
 
 
 def _item(time_ms: int, name: Hashable) -> tuple[int, bool, str, Hashable]:

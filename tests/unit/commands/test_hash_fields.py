@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import random
 import sys
+from collections import Counter
 from typing import Any
 
 import pytest
@@ -301,6 +302,7 @@ def test_many_due_fields_cost_the_interpreter_nothing(line: str) -> None:
     run(node, "hsetex h px 9000 fields 1 survivor v")
     run(node, "hsetex h px 5 fields 5000 " + " ".join(f"{n} v" for n in range(5000)))
     node.clock_ms += 10
+    Counter({}.values())  # the first one asks every mapping class that other tests have imported
 
     def trace(*_: Any) -> Any:
         steps.append(1)
