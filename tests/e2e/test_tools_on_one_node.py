@@ -59,4 +59,4 @@ def test_data_go_from_redis_to_a_node_and_through_a_backup(
 def test_versions_names_the_level_of_a_cluster(node: Node) -> None:
     status, said = command("versions", node.addr)
     assert status == 0
-    assert "level 6" in said
+    assert "level 7" in said

@@ -7,7 +7,7 @@ patched: each process is given a simulated one (`system`).
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -146,7 +146,7 @@ def compiled_sizes(shape: Shape) -> Iterator[tuple[object, str, Any]]:
 def patched(simulation: Simulation) -> Iterator[None]:
     """Install the replacements inside the block, and remove them afterwards."""
     found = list(replacements(simulation))
-    olds = [(where, name, vars_of(where)[name]) for where, name, _ in found]
+    olds = [(where, name, getattr(where, name)) for where, name, _ in found]
     ACTIVE.append(simulation)
     for where, name, value in found:
         setattr(where, name, value)
@@ -156,8 +156,3 @@ def patched(simulation: Simulation) -> Iterator[None]:
         for where, name, old in olds:
             setattr(where, name, old)
         ACTIVE.pop()
-
-
-def vars_of(where: object) -> Mapping[str, Any]:
-    """Return the namespace of a module or class."""
-    return vars(where)

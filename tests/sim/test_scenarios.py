@@ -91,7 +91,7 @@ def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it(
 
 def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it() -> None:
     """Newer snapshots arrive meanwhile, and only two of those that are not awaited are kept."""
-    with Scene(3, segment_bytes=4096, tail_entries=0) as scene:
+    with Scene(3, segment_bytes=4096, tail_entries=0, tail_bytes_max=0) as scene:
         leader, (node, _) = scene.leader(), scene.followers()
         harness, clients = scene.simulation.world.harness, scene.simulation.clients
         paused = node.pause("serving")
@@ -106,8 +106,9 @@ def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it
             scene.until(lambda n=last: leader.raft.log.first > n + 1)
             scene.mend()
             scene.until(lambda: node.raft.log.commit >= leader.raft.log.commit)
-        files = [name for name in node.disk.files if name.endswith(".dat")]
-        assert len(files) == 3, "the one that is to be loaded, and two newer ones"
+        # Once a thread has deleted the rest: the one that is to be loaded, and two newer ones.
+        scene.until(lambda: sum(name.endswith(".dat") for name in node.disk.files) == 3)
+        assert node.child.main._node._publisher.named in node.disk.files
         for process in paused:
             process.go_on()
         scene.until(lambda: node.service.shard.applier.index >= leader.raft.log.commit)
@@ -183,7 +184,7 @@ def test_a_node_that_stands_still_survives_the_end_of_its_consensus_process() ->
 def test_a_blocked_client_gets_an_element_that_arrives_in_a_snapshot(has_bug: bool) -> None:
     """Random runs rarely get here, so this scene also shows that the bug would be seen."""
     bug = named("asleep-behind-snapshot").apply() if has_bug else nullcontext()
-    with bug, Scene(3, segment_bytes=4096, tail_entries=0, inflight=1) as scene:
+    with bug, Scene(3, segment_bytes=4096, tail_entries=0, tail_bytes_max=0, inflight=1) as scene:
         leader, (node, _) = scene.leader(), scene.followers()
         world, lines = scene.simulation.world, Lines(scene.simulation)
         scene.until(lambda: node.host.store.level > 1)

@@ -32,7 +32,7 @@ def test_pysyncobj_77_a_node_that_lists_no_peers_serves_alone() -> None:
 def test_pysyncobj_77_a_node_whose_peers_are_away_says_so() -> None:
     with Cluster(0) as cluster:
         node = start_waiting(cluster)
-        assert cluster.client(node).send("incr", "n").error.startswith("CLUSTERDOWN")
+        assert cluster.client(node).send("incr", "n").error.startswith("LOADING no leader")
         assert node.role == "joining" and not node.is_ready
 
 

@@ -134,7 +134,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
         ({}, {"raft_machines_refused": "why"}, "degraded", "program of b:1 does not fit the data"),
         ({"raft_commands_refused": "orders.add"}, {}, "degraded", "same code: orders.add"),
         ({}, {"raft_leader_busy_with": "photos.shrink"}, "degraded", "leader: photos.shrink"),
-        ({}, {"raft_commands_isolated": "photos.shrink"}, "degraded", "isolation: photos.shrink"),
+        ({}, {"raft_commands_isolated": "photos.shrink"}, "degraded", "they run: photos.shrink"),
         ({}, {"raft_commands_suspended": "up"}, "degraded", "results differed: up"),
         (
             {"raft_repairs_uncleared": "1", "raft_last_repair": "why"},

@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._consensus.membership import announcer
-from pyraft_fast._consensus.membership.join import Bootstrap, Join, ProbeReply
+from pyraft_fast._consensus.membership.join import Bootstrap, Join, Probe, ProbeReply
 from pyraft_fast._consensus.transport import link, sender
 from pyraft_fast._consensus.transport.dialer import Unreachable, ask, look_up
 from pyraft_fast._consensus.transport.frames import FrameType
@@ -370,8 +370,8 @@ def test_members_are_found_behind_a_silent_address(monkeypatch: pytest.MonkeyPat
 
     async def test() -> None:
         joiner = make_joiner(one, [])
-        assert await announcer._probe_all("nobody:1") == []
-        assert await announcer._probe_all("pods:1") == [joiner.answer()]
+        assert await announcer._probe_all("nobody:1", Probe(), None) == []
+        assert await announcer._probe_all("pods:1", Probe(), None) == [joiner.answer()]
 
     run_with([one], test)
 

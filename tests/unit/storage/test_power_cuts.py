@@ -232,7 +232,7 @@ CAUGHT_BY = {
     "_storage.outcomes:OutcomeFiles.sync": [test_synced_outcomes_stay],
     "_storage.small_files:overwrite_small": [test_a_manifest_keeps_its_offset],
     "_storage.snapshot:write_snapshot": [test_a_written_snapshot_is_whole_under_its_name_and_stays],
-    "_storage.snapshot:_write_records": [test_a_large_snapshot_is_synced_as_it_grows],
+    "_storage.snapshot:_RecordWriter._add": [test_a_large_snapshot_is_synced_as_it_grows],
     "_storage.snapshot:PartialSnapshot.finish": [
         test_a_received_snapshot_is_whole_under_its_name_and_stays
     ],

@@ -131,7 +131,7 @@ def test_a_client_may_subscribe_without_a_leader(
     log = FakeLog()
     leader, log.role = log.role, RoleStatus("candidate", 2, "", "", False)
     with running(tmp_path, log) as node, node.client() as ear, node.client() as client:
-        assert ear.ask("SUBSCRIBE a").startswith("-CLUSTERDOWN ")
+        assert ear.ask("SUBSCRIBE a").startswith("-LOADING ")
         node.in_loop(lambda: node.consensus().events.role(leader))
         assert ear.ask("SUBSCRIBE a") == ["subscribe", "a", 1]
         node.in_loop(lambda: node.consensus().events.role(log.role))

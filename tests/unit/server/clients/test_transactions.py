@@ -344,7 +344,7 @@ def test_a_node_that_stops_refuses_more_than_a_batch_has_space_for(
         stopping.join(20)
         assert not stopping.is_alive()
         assert told[0].startswith("-LOADING") and told[1] is None
-        assert {reply.split()[0] for reply in told[2:]} == {"-TRYAGAIN"}
+        assert {reply.split()[0] for reply in told[2:]} == {"-LOADING"}
 
 
 @pytest.mark.parametrize("write_at", [0, 20])

@@ -271,7 +271,7 @@ def test_watched_keys_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     with running(tmp_path) as node, talkers(node.engine.port, 3) as (one, two, three):
         half = "k" * (WATCH_BYTES_MAX // 2)
         assert one.ask(f"WATCH {half}") == "OK"
-        assert one.ask(f"WATCH {half}2").startswith("-a client can watch at most 1,048,576 bytes")
+        assert one.ask(f"WATCH {half}2").startswith("-a client can watch at most 8,388,608 bytes")
         monkeypatch.setattr(watches, "WATCHES_BYTES_MAX", WATCH_BYTES_MAX)
         two.ask("WATCH b")
         three.ask(f"WATCH {half}")

@@ -51,7 +51,9 @@ def test_clients_stop_waiting_when_their_node_is_removed(tmp_path):
         eventually(lambda: node.in_loop(service(node).waits.count_parked))
         leave(node)
         assert not service(node).waits.waiters
-        assert client.reply() == REFUSED
+        assert client.ended()
+        with node.client() as again:
+            assert again.ask("BLPOP queue 0") == REFUSED
 
 
 def test_a_long_unsubscribe_keeps_its_place_among_the_answers(tmp_path, monkeypatch):

@@ -133,8 +133,8 @@ def test_stopping_swaps_no_answers(tmp_path: Path) -> None:
         node.in_loop(lambda: node.consensus().loop.call_later(0.05, commit))
         node.engine.stop()
         assert client.reply() == "OK"
-        assert client.reply().startswith("-TRYAGAIN")
-        assert client.reply().startswith("-TRYAGAIN")
+        assert client.reply().startswith("-LOADING")
+        assert client.reply().startswith("-LOADING")
         assert client.ended()
         assert node.data == {"sent": "1"}
 

@@ -409,7 +409,7 @@ def test_stopping_answers_everybody(tmp_path: Path) -> None:
         eventually(lambda: len(log.kept) == 2)
         node.engine.stop()
         assert client.reply().startswith("-UNCERTAIN")
-        assert client.reply().startswith("-TRYAGAIN")
+        assert client.reply().startswith("-LOADING")
         assert client.ended()
         assert isinstance(future.value, Exception)
 

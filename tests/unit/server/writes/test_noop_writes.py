@@ -144,7 +144,7 @@ def test_a_stopping_node_answers_its_suspected_no_ops(
         client.send("SADD s b", "GET k", "SADD s c")
         eventually(lambda: log.reads)
         node.engine.stop()
-        assert [client.reply().split()[0] for _ in range(3)] == ["-CLUSTERDOWN"] * 3
+        assert [client.reply().split()[0] for _ in range(3)] == ["-LOADING"] * 3
         assert client.ended()
 
 
