@@ -13,7 +13,7 @@ program created itself, is truthy like any exception, because much code relies o
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from types import MemberDescriptorType, TracebackType
 from typing import Any, Final, TypeVar
@@ -450,6 +450,26 @@ class SnapshotError(StorageError):
 
 class InvariantError(RaftException):
     """A bug in this package. The process stops, and the message shows the relevant state."""
+
+
+def mark_fatal(error: BaseException) -> None:
+    """Note that an exception has escaped from the node's own code, which it left half done."""
+    vars(error)["_is_fatal"] = True
+
+
+@contextlib.contextmanager
+def fatal_errors() -> Iterator[None]:
+    """Call `mark_fatal` for any exception that leaves the block."""
+    try:
+        yield
+    except Exception as error:
+        mark_fatal(error)
+        raise
+
+
+def is_fatal(error: BaseException) -> bool:
+    """Whether `mark_fatal` was called for an exception."""
+    return "_is_fatal" in vars(error)
 
 
 def broken(rule: str, *facts: object) -> InvariantError:

@@ -19,6 +19,8 @@ from pyraft_fast.errors import (
     HandlerError,
     NoAnswer,
     RaftException,
+    is_fatal,
+    mark_fatal,
     own,
     program_frames,
     with_class_of_cause,
@@ -254,6 +256,10 @@ class Future(AwaitableCall[Any]):
         if not self._join(self._callbacks, callback):
             self._call(callback)
 
+    def add_serving_callback(self, callback: Callable[[Future], object]) -> None:
+        """Like `add_done_callback`, for the node's own code. An exception in it halts the node."""
+        self.add_done_callback(partial(run_serving_callback, callback))
+
     def follow(self, source: Future, change: Callable[[Any], Any]) -> None:
         """Complete this future with `change(source.value)` when `source` is done."""
 
@@ -319,7 +325,7 @@ class Future(AwaitableCall[Any]):
         try:
             callback(self)
         except Exception as error:
-            if _is_serving(error) and (loop := asyncio._get_running_loop()) is not None:
+            if is_fatal(error) and (loop := asyncio._get_running_loop()) is not None:
                 # Its work is half done, so the node must stop, as for any other of its callbacks.
                 loop.call_exception_handler({"message": "a callback failed", "exception": error})
             else:
@@ -386,8 +392,10 @@ def in_thread(function: Callable[[], Any], name: str) -> Future:
     return done
 
 
-def _is_serving(error: Exception) -> bool:
-    """Whether an error that `Future._call` has caught comes from the serving side's own code."""
-    trace = error.__traceback__ and error.__traceback__.tb_next
-    module = str(trace.tb_frame.f_globals.get("__name__")) if trace else ""
-    return module.startswith(("pyraft_fast._server.", "pyraft_fast._commands."))
+def run_serving_callback(callback: Callable[[Any], object], future: object) -> None:
+    """Call a future's callback, and mark any exception as one that halts the node."""
+    try:
+        callback(future)
+    except Exception as error:
+        mark_fatal(error)
+        raise

@@ -80,8 +80,9 @@ LAYERS: dict[str, set[str]] = {
 ORDERS = {
     "machines": "_values _state _indexes _classes _execution _feed _versions",
     "_server": (
-        "host callbacks deferred_call bounds consensus state link upgrades sharding dispatch "
-        "writes digests reads memory apply snapshots cluster repair stage shard clients process"
+        "host callbacks serving_loop deferred_call bounds consensus state link upgrades sharding "
+        "dispatch writes digests reads memory apply snapshots cluster repair stage shard clients "
+        "process"
     ),
 }
 

@@ -56,7 +56,7 @@ MESSAGES: Final[list[Bug]] = [
         "a subscription begins before its node has what was acknowledged",
         (
             "_server.clients.subscriptions:subscribe",
-            "front.reader.catch_up().add_done_callback(",
+            "front.reader.catch_up().add_serving_callback(",
             "(lambda _: front.loop.call_soon(_begin, connection, words, None))(",
         ),
         seeds=40,

@@ -15,7 +15,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._native._resp import ReplyParser, encode_command
-from pyraft_fast.errors import ReplyError
+from pyraft_fast.errors import ReplyError, fatal_errors
 from tests.unit.raft.invariants import require
 
 if TYPE_CHECKING:
@@ -90,7 +90,8 @@ class Socket:
             data = self.arrived.popleft()
             if data:
                 self.protocol.input.parser.feed(data)
-                self.protocol.handle_input(len(data))
+                with fatal_errors():
+                    self.protocol.handle_input(len(data))
             else:
                 self.is_reading = False
                 if not self.protocol.eof_received():

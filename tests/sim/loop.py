@@ -17,6 +17,7 @@ from asyncio.events import _set_running_loop
 from asyncio.selector_events import _SelectorSocketTransport
 from collections import deque
 from collections.abc import Callable, Coroutine
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -344,7 +345,7 @@ class ProcessLoop(asyncio.AbstractEventLoop):
         return future
 
     def add_reader(self, fd: int, callback: Callable[..., Any], *args: Any) -> None:
-        self.readers[fd] = callback
+        self.readers[fd] = partial(callback, *args)
 
     def remove_reader(self, fd: int) -> bool:
         return self.readers.pop(fd, None) is not None
@@ -437,7 +438,7 @@ class HandLoop(ProcessLoop):
         return future
 
     def add_writer(self, fd: int, callback: Callable[..., Any], *args: Any) -> None:
-        self.writers[fd] = callback
+        self.writers[fd] = partial(callback, *args)
 
     def remove_writer(self, fd: int) -> bool:
         return self.writers.pop(fd, None) is not None

@@ -26,6 +26,7 @@ from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.link import child as child_module
 from pyraft_fast._server.process import service as service_module
+from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._storage import snapshot as snapshot_module
 from pyraft_fast.errors import StorageError
 from pyraft_fast.machines._machines import Machines
@@ -394,10 +395,7 @@ class Machine:
         if not (is_injected or is_surprise):
             self.world.broken(error)
             return
-        trace = error.__traceback__
-        while trace is not None and trace.tb_frame.f_globals["__name__"].startswith("tests."):
-            trace = trace.tb_next
-        self.serving.loop.call_exception_handler({"exception": error.with_traceback(trace)})
+        self.serving.loop.call_exception_handler({"exception": error})
 
     def make_host(self) -> tuple[Any, Settings]:
         """Return the program that a new serving process runs, and its settings."""
@@ -431,7 +429,7 @@ class Machine:
         snapshot_module.remove_leftovers(self.folder, self.nid, self.disk)
         host, settings = self.make_host()
         self.host = host
-        loop = self.serving.loop
+        loop: Any = ServingLoop(self.serving.loop)
         system = serving_system(self.serving, lambda *_, **__: SimChild(self))
 
         def spawn(loop: Any, events: Any) -> Any:

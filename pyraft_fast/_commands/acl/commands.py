@@ -288,9 +288,9 @@ def _after(reading: Future, act: Callable[[], object], words: Words) -> object:
         except RaftException as error:
             value = error
         if isinstance(value, Future):
-            value.add_done_callback(lambda finished: answer.set(finished.value))
+            value.add_serving_callback(lambda finished: answer.set(finished.value))
         else:
             answer.set(value)
 
-    reading.add_done_callback(go_on)
+    reading.add_serving_callback(go_on)
     return answer.value if answer.done() else answer

@@ -240,11 +240,11 @@ def do_sentinel(node: AdminHost, words: Words) -> Future:
         except RaftException as error:
             value = error
         if isinstance(value, Future):
-            value.add_done_callback(lambda done: answer.set(done.value))
+            value.add_serving_callback(lambda done: answer.set(done.value))
         else:
             answer.set(value)
 
-    node.request_status().add_done_callback(on_done)
+    node.request_status().add_serving_callback(on_done)
     return answer
 
 

@@ -162,7 +162,7 @@ class Connection(Origin):
                 if self._expects_single_server():
                     value.outlast_outages()
             call_soon = self.front.loop.call_soon_threadsafe
-            value.add_done_callback(lambda done: call_soon(self.unblock, done.value, row))
+            value.add_serving_callback(lambda done: call_soon(self.unblock, done.value, row))
 
     def _update_reading(self) -> None:
         """Stop reading from the socket while commands wait for the node.

@@ -24,8 +24,9 @@ cdef class Dispatcher:
     cdef Window _window
     cdef double _throttled_at
 
-    @cython.locals(front=Front, was_last=bint, sends=bint, asks=bint)
     cpdef data_received(self, bytes data)
+    @cython.locals(front=Front, was_last=bint, sends=bint, asks=bint)
+    cdef _receive(self, bytes data)
     @cython.locals(client=Connection, front=Front)
     cpdef handle_input(self, Py_ssize_t size)
     @cython.locals(client=Connection)

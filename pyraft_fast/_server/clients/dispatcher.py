@@ -20,7 +20,7 @@ from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.rounds import ReadGroup
-from pyraft_fast.errors import CommandError, ProtocolError, RaftException
+from pyraft_fast.errors import CommandError, ProtocolError, RaftException, fatal_errors, mark_fatal
 
 TAKE_MAX = 1024  # commands taken from the parser at a time
 
@@ -35,15 +35,24 @@ class Dispatcher:
         self._window = Window(self._front.proposer, self._front.read_queue.steady_ns)
         self._throttled_at = 0.0  # when the window held back the next command, if it did
 
-    # Called by the event loop
+    # Called by the event loop. An exception in any of these halts the node.
 
     def connection_made(self, transport: Transport) -> None:
-        self.connection.attach(transport, self.pump)
+        with fatal_errors():
+            self.connection.attach(transport, self.pump)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.connection.detach()
+        with fatal_errors():
+            self.connection.detach()
 
     def data_received(self, data: bytes) -> None:
+        try:
+            self._receive(data)
+        except Exception as error:  # as `fatal_errors` does, at no cost
+            mark_fatal(error)
+            raise
+
+    def _receive(self, data: bytes) -> None:
         self.input.parser.feed(data)
         front = self._front
         was_last, front.last_heard = front.last_heard == self.connection.id, self.connection.id
@@ -67,7 +76,8 @@ class Dispatcher:
         A client that waits for a key counts as gone, as in Redis: nothing may be taken for it.
         """
         self.input.has_ended = True
-        self.connection.flush()
+        with fatal_errors():
+            self.connection.flush()
         return True
 
     def pause_writing(self) -> None:
@@ -76,7 +86,8 @@ class Dispatcher:
     def resume_writing(self) -> None:
         self.connection.writing_paused = False
         self.connection.counts_from = self._front.loop.time()
-        self.connection.settle()
+        with fatal_errors():
+            self.connection.settle()
 
     # Commands
 

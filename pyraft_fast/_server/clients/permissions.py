@@ -110,7 +110,7 @@ class Permissions:
             connection.unblock(value, None)
 
         connection.block()
-        front.reader.catch_up().add_done_callback(lambda done: front.loop.call_soon(again, done))
+        front.reader.catch_up().add_serving_callback(lambda done: front.loop.call_soon(again, done))
         return NO_REPLY
 
     def _deny_password(self, connection: Connection, words: Words) -> None:

@@ -73,7 +73,7 @@ class Export(ParkedReply):
         self._watch: StallWatch | None = None
         read = Call(["raft.clock"], 0, Future())
         read.read_mode = connection.front.read_queue.strict
-        read.future.add_done_callback(lambda done: self._loop.call_soon(self._start, done.value))
+        read.future.add_serving_callback(lambda done: self._loop.call_soon(self._start, done.value))
         connection.front.calls.submit(read)
         connection.front.flush_soon()
 

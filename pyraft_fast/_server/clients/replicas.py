@@ -42,7 +42,7 @@ class Replication(ParkedReply):
     def _ask(self) -> None:
         if not self.done():
             asked = self._host.request_status()
-            asked.add_done_callback(lambda done: self._loop.call_soon(self._count, done))
+            asked.add_serving_callback(lambda done: self._loop.call_soon(self._count, done))
 
     def _count(self, asked: Future) -> None:
         status, wanted = asked.value, self._wanted

@@ -101,7 +101,7 @@ def subscribe(connection: Connection, words: Words) -> dict[str, bytes]:
     front = connection.front
     connection.block()
     channels_of(connection).held[connection] = []
-    front.reader.catch_up().add_done_callback(
+    front.reader.catch_up().add_serving_callback(
         lambda done: front.loop.call_soon(_begin, connection, words, done.value)
     )
     return NO_REPLY

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pyraft_fast._security.handshakes import PendingHandshakes
 from pyraft_fast._security.tunnel import Tunnel
 from pyraft_fast._server.clients.dispatcher import Dispatcher
+from pyraft_fast.errors import fatal_errors
 
 
 class SecuredStream(Tunnel):
@@ -42,6 +43,7 @@ class SecuredStream(Tunnel):
             parser.buffer_updated(count)
             size += count
         if size:
-            dispatcher.handle_input(size)
+            with fatal_errors():
+                dispatcher.handle_input(size)
         if count == 0:
             self._end()

@@ -217,7 +217,7 @@ class Waits:
             except Exception as error:  # a future would only log it, and the caller wait for ever
                 self.loop.call_soon(fail, error, None, words)
 
-        attempt.future.add_done_callback(tried)
+        attempt.future.add_serving_callback(tried)
         self._front.calls.resume(attempt, waiter.row)
 
     def _tried(self, attempt: WaiterCall, value: object) -> None:
@@ -291,7 +291,7 @@ class Waits:
     def _put_back(self, words: Any, offset: int) -> None:
         """Write an element back. We have the only copy, so retry after any definite failure."""
         call = Call(words, offset, Future(words))
-        call.future.add_done_callback(lambda done: self._was_put_back(words, offset, done.value))
+        call.future.add_serving_callback(lambda done: self._was_put_back(words, offset, done.value))
         self._front.calls.write_last(call)
 
     def _was_put_back(self, words: Words, offset: int, value: object) -> None:

@@ -103,7 +103,7 @@ class Availability:
                 self._set_current(True)
             elif self._barrier is None:
                 self._barrier = Barrier(self._read_queue.linearizable)
-                self._barrier.future.add_done_callback(self._barrier_passed)
+                self._barrier.future.add_serving_callback(self._barrier_passed)
         may_answer = self.is_current or not self._versions.mine.offers
         is_too_old = self._versions.host.store.level < LEVEL_MIN
         self._proposer.why_held = self._versions.why_too_old if serving else str

@@ -24,6 +24,7 @@ from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.outcomes import OutcomeFiles, OutcomeRecord
+from pyraft_fast.future import run_serving_callback
 
 SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
 CURE: Final = (
@@ -172,7 +173,8 @@ class OutcomeLog:
                 self._loop.call_later(SYNC_SECONDS, self._sync)
 
         try:
-            self._loop.run_in_executor(None, files.sync).add_done_callback(synced)
+            syncing = self._loop.run_in_executor(None, files.sync)
+            syncing.add_done_callback(partial(run_serving_callback, synced))
         except RuntimeError:  # no threads are available once the main thread has ended
             self._will_sync = False
             with contextlib.suppress(OSError):

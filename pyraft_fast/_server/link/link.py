@@ -63,7 +63,7 @@ class Link:
     def ask_status(self, callback: Callable[[dict[str, Any]], None]) -> None:
         """Pass the status of consensus to `callback`, unless the request fails."""
         future = Future(("status",))
-        future.add_done_callback(
+        future.add_serving_callback(
             lambda done: callback(done.value) if isinstance(done.value, dict) else None
         )
         self.ask(future, ConsensusRequest("status"))
@@ -82,7 +82,7 @@ class Link:
 
     def choose_leader(self, future: Future, nid: str) -> None:
         """Make a transfer for an operator, and tell the new leader to stay despite priorities."""
-        future.add_done_callback(
+        future.add_serving_callback(
             lambda done: self.send_note("", KEEP_LEAD) if done.value is True else None
         )
         self.ask(future, ConsensusRequest("transfer", [nid]))

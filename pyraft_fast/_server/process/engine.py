@@ -47,11 +47,11 @@ from pyraft_fast._server.link import child
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import NOBODY, Members
 from pyraft_fast._server.process import forks, node_status, startup, usage
-from pyraft_fast._server.process.loop_callers import is_in_programs
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.slow_handlers import SlowHandlerWatch
+from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._server.snapshots.backups import STUCK_SECONDS_MAX
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import CommandError, RaftException, StartError, TryAgain
@@ -300,7 +300,8 @@ class Engine:
             self._host.log_warn(line)
 
     def _start_thread(self) -> None:
-        loop = new_loop()
+        bare_loop = new_loop()
+        loop: Any = ServingLoop(bare_loop)
         client_listener, peer_listener, *others = self._listeners
         self._loop = loop
         forks.watch(self)
@@ -313,12 +314,13 @@ class Engine:
             self._spawn(self.settings, peer_listener, self._lock_fd),
         )
         self.settings.on_change = self._settings_changed
-        self._service.stopped.add_done_callback(lambda _: loop.call_soon(loop.stop))
+        self._service.stopped.add_serving_callback(lambda _: loop.call_soon(loop.stop))
         self._ended.clear()
         self._callbacks.start()
         loop.call_soon(self._service.start, client_listener, others)
         self._is_started = True
-        start_thread(partial(self._run, loop, self._service), f"pyraft-serving-{self.settings.nid}")
+        name = f"pyraft-serving-{self.settings.nid}"
+        start_thread(partial(self._run, bare_loop, self._service), name)
 
     def _undo_start(self) -> None:
         """Release whatever a failed start has acquired."""
@@ -335,7 +337,7 @@ class Engine:
         asyncio.set_event_loop(loop)
         run_greenlets(loop)
         self._ident = threading.get_ident()
-        self._host.store.tracker.reserve(partial(is_in_programs, Engine._run.__code__))
+        self._host.store.tracker.reserve(service.is_in_programs_callback)
         slow_handlers = SlowHandlerWatch(self._host)
         try:
             slow_handlers.start()
@@ -462,7 +464,7 @@ class Engine:
             source = done if isinstance(done.value, BaseException) else self.submit(words)
             future.follow(source, lambda value: value)
 
-        caught_up.add_done_callback(submit)
+        caught_up.add_serving_callback(submit)
         return future
 
     def submit_here(self, words: Words, offset: int, level: ReadLevel | None = None) -> Future:
@@ -618,7 +620,7 @@ class Engine:
                 future.set(service.front.gate.unavailable() or reading.value)
 
         def read(service: NodeService) -> None:
-            service.front.reader.catch_up().add_done_callback(partial(has_read, service))
+            service.front.reader.catch_up().add_serving_callback(partial(has_read, service))
 
         return self._in_loop_soon(future, read)
 
@@ -637,7 +639,7 @@ class Engine:
             )
             row.read = True
             waiting = service.waits.begin(row, [name], 0)
-            waiting.add_done_callback(lambda done: pending.set(done.value))
+            waiting.add_serving_callback(lambda done: pending.set(done.value))
             pending.parked(waiting.abandon)
             service.shard.settle()
 

@@ -31,7 +31,6 @@ from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, 
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.process.groups import GroupReplica
-from pyraft_fast._server.process.loop_callers import has_escaped_ours
 from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
@@ -39,14 +38,17 @@ from pyraft_fast._server.process.system import OS, ServingSystem
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast._server.stage.timers import TimerDriver
-from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain
+from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain, is_fatal
 from pyraft_fast.future import Future
 
 STATUS_SECONDS: Final = 1.0
 
 
 class NodeService:
-    """A running node. Other threads may only read its attributes."""
+    """A running node. Other threads may only read its attributes.
+
+    To `start` it, give it a `ServingLoop`.
+    """
 
     _listener: socket.socket
     _others: Sequence[socket.socket]
@@ -115,7 +117,7 @@ class NodeService:
         The program's own callbacks and tasks, which a handler may have scheduled, are only logged.
         """
         loop.default_exception_handler(context)
-        if "exception" in context and has_escaped_ours(context["exception"]):
+        if "exception" in context and is_fatal(context["exception"]):
             self.crash(context["exception"])
 
     def crash(self, error: BaseException) -> None:
@@ -232,6 +234,11 @@ class NodeService:
     def handling(self) -> bool:
         """Whether a handler is running. Commands from this thread then come from that handler."""
         return self.shard.applier.applying or self.front.reader.alone or self.front.reader.reading
+
+    def is_in_programs_callback(self) -> bool:
+        """Whether the loop is running a task or callback that a handler has left on it."""
+        loop: Any = self.loop
+        return not (loop.is_in_callback or self.handling)
 
     def call(self, call: Call) -> None:
         """Run an in-process command."""

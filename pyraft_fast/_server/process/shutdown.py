@@ -139,7 +139,7 @@ class ShutdownSequence:
             return
         left = Future(("leave",))
         # The loop takes the next step: a future would only log its errors.
-        left.add_done_callback(lambda _: service.loop.call_soon(self._left))
+        left.add_serving_callback(lambda _: service.loop.call_soon(self._left))
         consensus.request(
             self._link.requests.add(left), ConsensusRequest("leave", (not service.all_stop,))
         )
@@ -162,7 +162,7 @@ class ShutdownSequence:
             service.loop.call_later(POLL_SECONDS, self._write_last)
         else:
             future = Future(("snapshot",))
-            future.add_done_callback(lambda _: service.loop.call_soon(self._end))
+            future.add_serving_callback(lambda _: service.loop.call_soon(self._end))
             self._saving.write([(future, None)])
 
     # End

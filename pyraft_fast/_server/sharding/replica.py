@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from typing import Any
 
 from pyraft_fast._commands.words import Words
@@ -14,7 +15,7 @@ from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.router import Router
 from pyraft_fast._server.sharding.state import ENTRY
 from pyraft_fast.errors import RaftException, TryAgain, Uncertain
-from pyraft_fast.future import Future
+from pyraft_fast.future import Future, run_serving_callback
 
 
 class Replica(ABC):
@@ -103,7 +104,7 @@ class Replica(ABC):
         else:
             task = self.loop.create_task(work)
             self._tasks[task] = None
-            task.add_done_callback(finish)
+            task.add_done_callback(partial(run_serving_callback, finish))
         return result
 
     def answer(self, work: Callable[[], Awaitable[Any]]) -> Future:
@@ -122,7 +123,7 @@ class Replica(ABC):
         result = self.spawn(run(self.is_current))
         late = Uncertain("not all groups answered in time; the command may still take effect")
         timer = self.loop.call_later(ANSWER_SECONDS_MAX, result.set, late)
-        result.add_done_callback(lambda _: timer.cancel())
+        result.add_serving_callback(lambda _: timer.cancel())
         return result
 
     def stop(self) -> None:

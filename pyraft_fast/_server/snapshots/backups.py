@@ -55,7 +55,7 @@ class Backups:
         name = secrets.token_hex(8)
         backup = self._known[name] = Backup(self._loop.time())
         written = Future(("backup",))
-        written.add_done_callback(lambda done: self._written(name, backup, done.value))
+        written.add_serving_callback(lambda done: self._written(name, backup, done.value))
         self._want(written, None)
         self._loop.call_later(IDLE_SECONDS, self._expire, name)
         answer.set(name)

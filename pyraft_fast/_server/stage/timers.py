@@ -100,7 +100,9 @@ class TimerDriver:
         self._unanswered += len(calls)
         for words in calls:
             answer = Future(words)
-            answer.add_done_callback(partial(self._loop.call_soon, partial(self._answered, words)))
+            answer.add_serving_callback(
+                partial(self._loop.call_soon, partial(self._answered, words))
+            )
             self._submit([*words], answer)
 
     def _answered(self, words: Words, answer: Future) -> None:

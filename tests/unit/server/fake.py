@@ -388,11 +388,9 @@ class FakeNode:
         assert loop is not None
 
         async def run() -> Any:
-            self.store.tracker.is_applying = True
-            try:
-                return action()
-            finally:
-                self.store.tracker.is_applying = False
+            results = []
+            loop.run(lambda: results.append(action()))
+            return results[0]
 
         return asyncio.run_coroutine_threadsafe(run(), loop).result(10)
 

@@ -1,0 +1,4 @@
+cdef class ServingLoop:
+    cdef object _loop
+    cdef readonly bint is_in_callback
+    cdef readonly object time, call_soon, call_soon_threadsafe

@@ -1,0 +1,53 @@
+"""The event loop as the serving process uses it: every callback that it schedules is marked.
+
+A handler can reach the same loop through asyncio, and leave tasks and timers on it. Those run on
+every node at different times, so they must not change the data, and their exceptions are only
+logged. An exception in a marked callback halts the node (law 10).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from pyraft_fast.errors import mark_fatal
+
+
+class ServingLoop:
+    """Has the methods of the loop that it wraps."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self.is_in_callback = False  # a marked one is running
+        self.time = loop.time
+        run: Callable[..., None] = self.run
+        self.call_soon = partial(loop.call_soon, run)
+        self.call_soon_threadsafe = partial(loop.call_soon_threadsafe, run)
+
+    def run(self, callback: Callable[..., object], *arguments: Any) -> None:
+        """Call a function now, as a marked callback."""
+        was_in_callback, self.is_in_callback = self.is_in_callback, True
+        try:
+            callback(*arguments)
+        except Exception as error:
+            mark_fatal(error)
+            raise
+        finally:
+            self.is_in_callback = was_in_callback
+
+    def call_later(self, seconds: float, *call: Any) -> asyncio.TimerHandle:
+        return self._loop.call_later(seconds, self.run, *call)
+
+    def call_at(self, when: float, *call: Any) -> asyncio.TimerHandle:
+        return self._loop.call_at(when, self.run, *call)
+
+    def add_reader(self, fd: int, *call: Any) -> None:
+        self._loop.add_reader(fd, self.run, *call)
+
+    def add_writer(self, fd: int, *call: Any) -> None:
+        self._loop.add_writer(fd, self.run, *call)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loop, name)
