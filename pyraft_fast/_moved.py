@@ -34,10 +34,27 @@ NEW_NAMES = {
     ("machines", "gaps"): "_values.codecs",
     ("machines", "decoders"): "_values.codecs",
     ("machines", "loops"): "_values.dict_views",
-    ("machines", "ordered"): "_calls",
     ("machines", "state"): "_state.tables",
     ("client", "line"): "_server_connection",
 }
+CALLING = "pyraft_fast._calling."
+MOVED_TO_CALLING = {
+    ("machines", "calls"): "methods",
+    ("machines", "ordered"): "methods",
+    ("client", "failures"): "failures",
+    ("client", "retrier"): "program",
+    ("client", "timers"): "timers",
+}
+
+
+def _new_path(name: str) -> str | None:
+    old = OLD_PATH.fullmatch(name)
+    if old is None:
+        return None
+    package, key = old[1], (old[2], old[3])
+    if key in MOVED_TO_CALLING:
+        return CALLING + MOVED_TO_CALLING[key]
+    return package + NEW_NAMES.get(key, f"_{old[3]}")
 
 
 class MovedModules:
@@ -45,8 +62,7 @@ class MovedModules:
 
     def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
         """The spec of an alias, or None if `name` is not an old path."""
-        old = OLD_PATH.fullmatch(name)
-        new = old and old[1] + NEW_NAMES.get((old[2], old[3]), f"_{old[3]}")
+        new = _new_path(name)
         if not new or new == name or find_spec(new) is None:
             return None
         loader: Any = self

@@ -109,6 +109,10 @@ class _Waker:
         self._is_due = False
 
     def wake(self, waiter: asyncio.Future[None], _: object) -> None:
+        if asyncio._get_running_loop() is self.loop:
+            if not waiter.done():
+                waiter.set_result(None)
+            return
         self._waiters.append(waiter)
         if self._is_due:
             return
@@ -215,13 +219,15 @@ class Future(AwaitableCall[Any]):
             return own(error)  # a handler must catch the same errors on nodes of every release
         return with_class_of_cause(error).with_traceback(getattr(self, "_traceback", None))
 
-    def _wait(self, timeout: float | None) -> None:
+    def _wait(self, timeout: float | None, left: float | None = None) -> None:
+        """Block for `timeout` seconds, or for what is `left` of them."""
+        seconds = timeout if left is None else left
         waiter = threading.Lock()
         waiter.acquire()
         try:
             if not self._join(self._waiters, waiter):
                 return
-            if waiter.acquire(timeout=-1 if timeout is None else max(0.0, timeout)):
+            if waiter.acquire(timeout=-1 if seconds is None else max(0.0, seconds)):
                 return
         except BaseException:  # from a signal handler
             self._leave(self._waiters, waiter)

@@ -18,6 +18,14 @@ from functools import partial, update_wrapper
 from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from pyraft_fast._calling.methods import (  # noqa: F401  # Calls and OrderedSender were released
+    Calls,
+    MachineCalls,
+    OrderedSender,
+    Waiting,
+)
+from pyraft_fast._calling.operation import TIMEOUT_SECONDS
+from pyraft_fast._calling.program import ProgramSender, RetryingCalls
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
@@ -32,17 +40,9 @@ from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.restore import import_snapshot, locate
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
-from pyraft_fast.client._retrier import Retrier, RetryingCalls
-from pyraft_fast.client._rules import TIMEOUT_SECONDS
 from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, WrongPass, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
-from pyraft_fast.machines._calls import (  # noqa: F401  # Calls and OrderedSender were released
-    Calls,
-    MachineCalls,
-    OrderedSender,
-    Waiting,
-)
 from pyraft_fast.machines._changes import Changes, Condition, until
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._feed.feed import Position, read_position
@@ -53,7 +53,7 @@ from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
 REQUEST_SECONDS = 10.0  # pyraft's timeout; the engine answers much sooner
-LEVELS_KEPT = 16  # results of `reading`
+LEVELS_KEPT = 16  # results of `reading` and `retrying`
 
 
 M = TypeVar("M", bound=Machine)
@@ -114,11 +114,11 @@ class RaftNode(NodeContextManager):
             self, in_direct_read=lambda: self.engine.in_direct_read(),
             cluster=lambda: self.engine.cluster(),
         )  # fmt: skip
-        self._machine_calls: dict[str | None, MachineCalls] = {}  # by read level
+        self._machine_calls: dict[str | float | None, Any] = {}  # by read level or timeout
         self.engine = Engine(self, self.settings)
         self.machines.add(*settings.machines)
         self._feed = self.machines.feed
-        self._retrier = Retrier(self)
+        self._sender = ProgramSender(self)
         self._supervisor = TaskSupervisor(self, self.engine.submit, settings.leader_tasks)
         if self._supervisor:
             self.machines.add(TaskLock)
@@ -207,7 +207,7 @@ class RaftNode(NodeContextManager):
 
         None is the node's level. Raises ConfigError for an unknown one.
         """
-        calls = self._machine_calls.get(level)
+        calls: MachineCalls | None = self._machine_calls.get(level)
         if calls is None:
             wanted = None if level is None else parse_level(level)
             if len(self._machine_calls) >= LEVELS_KEPT:
@@ -221,7 +221,13 @@ class RaftNode(NodeContextManager):
 
         They are retried for `timeout` seconds, as a client's are, and a write takes effect once.
         """
-        return RetryingCalls(self._find, self._ask_retrying, timeout)
+        is_number = isinstance(timeout, (int, float))
+        calls: RetryingCalls | None = self._machine_calls.get(timeout) if is_number else None
+        if calls is None:
+            if len(self._machine_calls) >= LEVELS_KEPT:
+                self._machine_calls.clear()
+            calls = self._machine_calls[timeout] = RetryingCalls(self._find, self._ask, timeout)
+        return calls
 
     def ordered(self) -> OrderedSender:
         """Calls that run in the order in which you make them, even if you await none of them.
@@ -231,19 +237,16 @@ class RaftNode(NodeContextManager):
         """
         return OrderedSender(self._find, self._ask)
 
-    # Routes hold on to these three, and a test cluster may replace what they use later.
+    # Routes hold on to these two, and a test cluster may replace what they use later.
 
     def _find(self, machine: type[Machine]) -> Machine:
         return self.machines.find(machine)
 
-    def _ask(self, words: list[Any], level: ReadLevel | None = None) -> Future:
-        method, pinned = self.machines.methods[words[0]]
-        if method.is_write:
-            return self.engine.submit([pinned, *words[1:]])
-        return self.engine.submit_read([pinned, *words[1:]], level, method.waits)
-
-    def _ask_retrying(self, timeout: float, words: list[Any]) -> Future:
-        return self._retrier.ask(timeout, words)
+    def _ask(
+        self, words: list[Any], blocks: bool = False, level: ReadLevel | None = None,
+        timeout: float | None = None,
+    ) -> Future:  # fmt: skip
+        return self._sender.ask(words, blocks, level, timeout)
 
     def changes(
         self, machine: type[M], since: Position | str | None = None, *, lazy: bool = False,
@@ -314,7 +317,7 @@ class RaftNode(NodeContextManager):
 
         Returns its value or raises its error. With `async_run`, returns a Future instead.
         """
-        future = self.engine.submit(cmd, worker_offset)
+        future = self.engine.submit(cmd, worker_offset, not async_run)
         return future if async_run else future.get(REQUEST_SECONDS)
 
     def request(self, *cmd: Any, strict: bool = False) -> Any:

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
+from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.state.view import DataView
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
@@ -82,6 +83,7 @@ class Lifecycle(DataView):
     settings: Settings
     _loaded = ""  # the file that `load` has read
     _feed: Feed  # publishes changes to machines
+    _sender: ProgramSender  # of calls that may need several attempts
     _supervisor: TaskSupervisor  # runs the leader tasks
 
     def __init__(self) -> None:
@@ -182,7 +184,9 @@ class Lifecycle(DataView):
         is_shared = self.is_shared and self.engine.uses_folder
         run = self._this_run = _Run()
         if is_shared:
-            run.sharing = SharedNode(self, self._serve, self._hand_over, run.has_started)
+            run.sharing = SharedNode(
+                self, self._sender, self._serve, self._hand_over, run.has_started
+            )
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()

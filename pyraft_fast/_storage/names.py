@@ -170,6 +170,11 @@ def socket_name(nid: str) -> str:
     return f"{prefix(nid)}.sock"
 
 
+def calls_socket_name(nid: str) -> str:
+    """The name of the socket for those workers' commands."""
+    return socket_name(nid).removesuffix(".sock") + ".call"
+
+
 def recover_marks(nid: str) -> tuple[str, str]:
     """The names that mark the two phases of `recover`: old files out, then new files in."""
     return f"raft_{quoted(nid)}.recover-out", f"raft_{quoted(nid)}.recover-in"

@@ -4,7 +4,7 @@ with Client("127.0.0.1:5010,127.0.0.1:5020") as client:
     client.command("INCR", "n")
     client[Orders].add("a", "pen", 3)
 
-`_rules` decides what to send where and what a reply means, without doing any I/O. `_threads` and
+`_rules` decides where to send a command and what its reply means, without I/O. `_threads` and
 `_coroutines` manage the connections.
 """
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterable
 
-from pyraft_fast.client._rules import SILENCE_SECONDS, TIMEOUT_SECONDS, ClusterState
+from pyraft_fast._calling.operation import SILENCE_SECONDS, TIMEOUT_SECONDS
+from pyraft_fast.client._rules import ClusterState
 
 
 class BaseClient:

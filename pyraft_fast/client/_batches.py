@@ -6,9 +6,10 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from pyraft_fast.client._failures import failure_of
+from pyraft_fast._calling.failures import failure_of
+from pyraft_fast._calling.operation import READ
 from pyraft_fast.client._groups import guess_slot
-from pyraft_fast.client._rules import READ, ClusterState, Operation, encode_checked
+from pyraft_fast.client._rules import ClusterOperation, ClusterState, encode_checked
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, ReplyError, Uncertain
 
@@ -27,10 +28,12 @@ class Batches(Client):
         """
         answers: list[Any] = [None] * len(commands)
         left = list(range(len(commands)))
-        operation = Operation(self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout)
+        operation = ClusterOperation(
+            self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout
+        )
         while left:
             group, chosen = self._next_group(commands, left, operation)
-            member = group.current
+            operation.member = group.current
             failure: BaseException | None = None
             try:
                 replies = self._exchange(group, [commands[at] for at in chosen], operation)
@@ -43,17 +46,17 @@ class Batches(Client):
                     if isinstance(reply, ReplyError):
                         answers[at] = raised = failure_of(reply, self._cluster.failures)
                         if isinstance(raised, Moved):
-                            self._cluster.map.moved(str(raised))
+                            operation.redirected(raised)
                         if isinstance(raised, (*SURELY_NOT, Moved, Uncertain)):
                             failure = raised
                             done.remove(at)
                 left = [at for at in left if at not in done]
             if failure is not None:
-                time.sleep(operation.refused(failure, member, time.monotonic()))
+                time.sleep(operation.pause_after(failure, time.monotonic()))
         return answers
 
     def _next_group(
-        self, commands: Sequence[Sequence[Any]], left: list[int], operation: Operation
+        self, commands: Sequence[Sequence[Any]], left: list[int], operation: ClusterOperation
     ) -> tuple[ClusterState, list[int]]:
         """Choose the group of the first command that is left, and all commands for that group."""
         known = self._cluster.map
@@ -65,9 +68,9 @@ class Batches(Client):
         return group, [at for at in left if owners[at] == group.number]
 
     def _exchange(
-        self, group: ClusterState, commands: Sequence[Sequence[Any]], operation: Operation
+        self, group: ClusterState, commands: Sequence[Sequence[Any]], operation: ClusterOperation
     ) -> list[Any]:
-        line = self._line(group, operation.left(time.monotonic()))
+        line = self._line((group, False), operation.left(time.monotonic()))
         try:
             line.limit(min(self.silence, operation.left(time.monotonic())))
             line.send(b"".join(map(encode_checked, commands)))
@@ -75,5 +78,5 @@ class Batches(Client):
         except BaseException:
             self._drop(line)
             raise
-        self._free[group].append(line)
+        self._free[group, False].append(line)
         return replies

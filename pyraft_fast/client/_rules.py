@@ -1,13 +1,8 @@
-"""The logic that both clients share: which member to ask, what to send, and what a reply means.
+"""The logic that both clients share: which member to ask, and what its reply means.
 
-A `ClusterState` holds what a client knows: members, sessions and the cluster's clock. An
-`Operation` is one command, retried until it gets a final reply. A write is wrapped in RAFT.ONCE
-with the same number on every attempt, so it takes effect once. Other commands are sent as they are
-and may run repeatedly.
-
-TRYAGAIN, CLUSTERDOWN and LOADING mean that the attempt had no effect. After UNCERTAIN or a lost
-connection, resending the write reveals its outcome. A write may take effect only in the first part
-of its timeout, which leaves the client time to learn that a late one was refused.
+A `ClusterState` holds what a client knows: members, sessions and the cluster's clock. A
+`ClusterOperation` follows the rules of `_calling.operation`, and tries another member after each
+failure.
 
 With several groups, each has a `ClusterState` of its own, since it has its own members and clock. A
 write that is redirected keeps its session and number, which have moved along with its slot.
@@ -17,47 +12,41 @@ Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a mono
 
 from __future__ import annotations
 
-import random
-import secrets
 import ssl
 from collections.abc import Iterable, Sequence
 from copy import copy
-from itertools import chain, count
-from typing import Any, Final, NamedTuple
+from itertools import chain
+from typing import Any, Final, TypeAlias
 
+from pyraft_fast._calling.answers import unwrap_once
+from pyraft_fast._calling.failures import failure_of, failures_with
+from pyraft_fast._calling.operation import READ, CommandKind, Operation
+from pyraft_fast._calling.sessions import ClusterClock, Sessions, farewells
+from pyraft_fast._commands.data.once import IN_PROCESS
 from pyraft_fast._config.address import Address
 from pyraft_fast._limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast.client._addresses import read_members
-from pyraft_fast.client._failures import OURS, failure_of, failures_with
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot, redirection
+from pyraft_fast.client._typed import packed, written
 from pyraft_fast.errors import (
-    SURELY_NOT,
-    ClusterDown,
     CommandError,
     Moved,
     NoPerm,
     RaftException,
     ReplyError,
-    TooLate,
     TryAgain,
     Uncertain,
 )
-from pyraft_fast.protocol._failures import read_details
+from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.read_level import parse_level
 
-TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
-SILENCE_SECONDS: Final = 5.0  # a healthy node replies within half of this
 CONNECT_SECONDS: Final = 2.0
-SHARE: Final = 0.75  # the part of its timeout in which a write may take effect
-PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles each time
-PAUSE_SECONDS_MAX: Final = 0.5
 SLOTS: Final = ["CLUSTER", "SLOTS"]
 DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]
+PACKED: Final = ["CLIENT", "SETINFO", "CALLS", "PACKED"]  # see `_calling.packed_calls`
 GROUPS: Final = ["RAFT.GROUPS"]
 CLOCK_MARGIN_SECONDS: Final = 5.0  # by which two measurements of a clock may differ
-UNDER_WAY_MAX: Final = 1000  # commands in flight per client; further ones queue
-ENDED_AT_ONCE: Final = 1000  # sessions in one command
 # These commands apply to one connection or node, but a client uses several.
 REFUSED: Final = frozenset(
     {
@@ -67,20 +56,6 @@ REFUSED: Final = frozenset(
         "watch",
     }
 )  # fmt: skip
-
-
-class CommandKind(NamedTuple):
-    """The properties of a command that decide how the client sends it."""
-
-    is_write: bool = False
-    is_read: bool = False  # if neither, the command is about the node itself
-    waits: bool = False  # it may block indefinitely
-    module: str = ""  # where its machine is defined
-    pinned: str = ""  # its name with the caller's version of the machine, as in "prices.add@2"
-    key_at: int = 0  # the position of its first key, if that is fixed
-
-
-READ: Final = CommandKind(is_read=True)
 
 
 def encode_checked(words: Sequence[Any]) -> bytes:
@@ -102,18 +77,6 @@ def _size(word: Any) -> int:
     if isinstance(word, (bytes, bytearray, memoryview)):
         return memoryview(word).nbytes
     return len(str(word).encode("utf-8", "surrogateescape"))
-
-
-class ClientSession:
-    """A numbered sequence of writes, one at a time; see `_commands.data.once`."""
-
-    __slots__ = ("name", "number", "until", "until_ms")
-
-    def __init__(self, name: str) -> None:
-        self.name = name
-        self.number = 0  # of the newest write
-        self.until_ms = 0  # that write's deadline, by the cluster's clock
-        self.until = 0.0  # and by ours
 
 
 class ClusterState:
@@ -151,16 +114,14 @@ class ClusterState:
             ["SELECT", str(database)],
             DETAILS,
         ]
-        self._ahead_ms = 0.0  # how far the cluster's clock is ahead of `now`
-        self._clock_seconds = float("inf")  # round trip of that measurement
+        self.clock = ClusterClock()
         self.map = GroupMap(group)
         self.number: int | None = None  # of the group that this stands for
         self._forget()
 
     def _forget(self) -> None:
-        self._token = secrets.token_urlsafe(12)
-        self._names = count(1)
-        self._sessions: list[ClientSession] = []  # idle sessions
+        self.sessions = Sessions(keeps_types=False)
+        self.typed_sessions = Sessions(keeps_types=True)  # for calls to machines
         self._groups: dict[int | None, ClusterState] = {}
 
     def twin(self) -> ClusterState:
@@ -177,7 +138,7 @@ class ClusterState:
         group = self._groups.get(number)
         if group is None:
             group = copy(self)
-            group.number, group._clock_seconds = number, float("inf")
+            group.number, group.clock = number, ClusterClock()
             group._greeting = [GROUPS if words == SLOTS else words for words in self._greeting]
             group.current = self.current if number is None else known.get(number, self._given)[0]
             group = self._groups.setdefault(number, group)
@@ -189,13 +150,25 @@ class ClusterState:
 
     # Connections
 
-    @property
-    def greeting(self) -> tuple[bytes, int]:
+    def greeting(self, is_for_calls: bool) -> tuple[bytes, int]:
         """The handshake for a new connection, and the number of replies to expect."""
-        return b"".join(map(encode_command, self._greeting)), len(self._greeting)
+        commands = [*self._greeting, PACKED] if is_for_calls else self._greeting
+        return b"".join(map(encode_command, commands)), len(commands)
 
-    def greeted(self, replies: Sequence[Any], sent: float, received: float) -> None:
-        """Process the handshake's replies and timing. Raises RaftException if it was refused."""
+    def greeted(self, replies: Sequence[Any], sent: float, received: float) -> bool:
+        """Process the handshake's replies and timing. Raises RaftException if it was refused.
+
+        Returns whether the connection carries packed calls, which nodes of release 0.6 refuse.
+        """
+        count = len(self._greeting)
+        self._learn_from(replies[:count], sent, received)
+        return replies[count:] == ["OK"]
+
+    def may_reuse(self, member: Address) -> bool:
+        """Whether a connection to this member can take the next attempt."""
+        return member == self.current and self.clock.is_known  # a greeting samples the clock
+
+    def _learn_from(self, replies: Sequence[Any], sent: float, received: float) -> None:
         if isinstance(replies[0], dict):
             self.map.is_needed = replies[0].get("mode") == "cluster"
             if self.map.is_needed != (GROUPS in self._greeting):
@@ -213,9 +186,9 @@ class ClusterState:
         if GROUPS in self._greeting:
             if self.map.learn(replies[4]) != self.number or self.number is None:
                 raise TryAgain("it is not known to be in the right group")
-            self.sample_clock(replies[2], sent, received)
+            self.clock.sample(replies[2], sent, received)
             return
-        self.sample_clock(replies[2], sent, received)
+        self.clock.sample(replies[2], sent, received)
         slots = [] if isinstance(replies[4], ReplyError) else replies[4][0][2:]
         found = [Address(node[0], node[1]) for node in slots if node[0]]
         if self.context is not None and not self._ports(found) & self._ports(self._given):
@@ -226,16 +199,6 @@ class ClusterState:
     @staticmethod
     def _ports(members: Iterable[Address]) -> set[int]:
         return {member.port for member in members}
-
-    def sample_clock(self, clock_ms: int, sent: float, received: float) -> None:
-        """Update the clock offset if this measurement contradicts it or is more precise."""
-        least, most = clock_ms - received * 1000, clock_ms - sent * 1000
-        if not least <= self._ahead_ms <= most or received - sent < self._clock_seconds:
-            self._ahead_ms, self._clock_seconds = most, received - sent
-
-    def clock_ms(self, now: float) -> int:
-        """The cluster's time, erring on the late side."""
-        return int(self._ahead_ms + now * 1000) + 1
 
     def leave(self, member: Address) -> None:
         """Move on to the next member after a failure on this one."""
@@ -270,79 +233,39 @@ class ClusterState:
         self.kinds[name] = kind
         return kind
 
-    def take_session(self) -> ClientSession:
-        """Take an idle session, or create one."""
-        try:
-            return self._sessions.pop()
-        except IndexError:
-            return ClientSession(f"{self._token}.{next(self._names)}")
-
-    def free_session(self, session: ClientSession) -> None:
-        """Return a session whose write was answered or abandoned."""
-        self._sessions.append(session)
-
     def farewells(self) -> list[tuple[ClusterState, bytes]]:
         """The commands that end all sessions, each with the group to send it to."""
+        sessions = [*self.sessions.close(), *self.typed_sessions.close()]
         if not self.map.is_needed:
-            return [(self, command) for command in self.farewell()]
-        sessions, self._sessions, found = self._sessions, [], []
+            return [(self, encode_command(words)) for words in farewells(sessions)]
+        found = []
         for number, group in list(self._groups.items()):
-            if number in self.map.members and group._clock_seconds < float("inf"):
+            if number in self.map.members and group.clock.is_known:
                 for session in sessions:
-                    session.until_ms = group.clock_ms(session.until + CLOCK_MARGIN_SECONDS)
-                group._sessions = sessions
-                found += [(group, command) for command in group.farewell()]
+                    session.until_ms = group.clock.time_ms(session.until + CLOCK_MARGIN_SECONDS)
+                found += [(group, encode_command(words)) for words in farewells(sessions)]
         return found
 
-    def farewell(self) -> list[bytes]:
-        """The commands that end all sessions."""
-        used = [session for session in self._sessions if session.number]
-        self._sessions = []
-        parts = [used[at : at + ENDED_AT_ONCE] for at in range(0, len(used), ENDED_AT_ONCE)]
-        return [
-            encode_command(
-                [
-                    "RAFT.END",
-                    max(session.until_ms for session in part),
-                    *(session.name for session in part),
-                ]
-            )
-            for part in parts
-        ]
+
+LineKey: TypeAlias = tuple[ClusterState, bool]  # a connection's group, and if it is for calls
 
 
-class Operation:
-    """One command and its retries."""
+class ClusterOperation(Operation):
+    """One command of a client. Each attempt sets `member` to the one that it goes to."""
 
-    __slots__ = (
-        "_cluster", "_group", "_has_doubts", "_last", "_moved", "_seconds", "_session", "_tries",
-        "_words", "answer", "deadline", "kind", "slot",
-    )  # fmt: skip
+    __slots__ = ("_cluster", "_group", "_moved", "_redirection", "member", "slot")
 
     def __init__(
-        self,
-        cluster: ClusterState,
-        words: Sequence[Any],
-        kind: CommandKind,
-        now: float,
+        self, cluster: ClusterState, words: Sequence[Any], kind: CommandKind, now: float,
         seconds: float,
-    ) -> None:
-        self._cluster = self._group = cluster
+    ) -> None:  # fmt: skip
+        sessions = cluster.sessions if kind.method is None else cluster.typed_sessions
+        Operation.__init__(self, sessions, cluster.clock, words, kind, now, seconds)
+        self.member = cluster.current
         self.slot: int | None = None
+        self._cluster = self._group = cluster
         self._moved: ReplyError | None = None  # from a cluster that was not known to have groups
-        self._words = words
-        self.kind = kind
-        self.answer: Any = None
-        self.deadline = now + seconds
-        self._seconds = seconds
-        self._tries = 0
-        self._has_doubts = False  # it was sent, and may have happened
-        self._last: BaseException | None = None
-        self._session: ClientSession | None = None
-        if kind.is_write:
-            self._session = cluster.take_session()
-            self._session.number += 1
-            self._session.until = self._session.until_ms = 0
+        self._redirection: Moved | None = None  # the last one that a node has answered with
 
     def route(self) -> ClusterState:
         """Choose the group for the next attempt. Raises RaftException."""
@@ -350,136 +273,83 @@ class Operation:
             raise failure_of(self._moved, self._cluster.failures, self.kind.module)  # a script's
         if self._cluster.map.is_needed or self._group is not self._cluster:
             if self.slot is None:
-                self.slot = guess_slot(self._words, self.kind.key_at)
-            before, self._group = self._group, self._cluster.group(str(self._words[0]), self.slot)
+                self.slot = guess_slot(self.words, self.kind.key_at)
+            before, self._group = self._group, self._cluster.group(str(self.words[0]), self.slot)
+            self.clock = self._group.clock
             if self._session is not None and self._group is not before:
                 self._session.until_ms = 0
         return self._group
 
-    def frame(self, now: float) -> bytes:
-        """The bytes to send."""
-        return encode_checked(self.words(now))
+    def frame(self, now: float, is_packed: bool = False) -> bytes:
+        """The bytes to send. Raises CommandError."""
+        words, method = self.words, self.kind.method
+        if method is not None:
+            words = packed(words) if is_packed else written(method, words)
+        return encode_checked([*self.prefix(now), *words])
 
-    def words(self, now: float) -> Sequence[Any]:
-        """The words to send. A write keeps its first deadline; a blocking one gets a new one."""
-        cluster, session = self._group, self._session
-        words, pinned = self._words, self.kind.pinned
-        if pinned:
-            words = [pinned, *words[1:]]
-        if session is None:
-            return words
-        if self.kind.waits or not session.until:
-            session.until = now + SHARE * (self.deadline - now)
-        if self.kind.waits or not session.until_ms:
-            session.until_ms = cluster.clock_ms(session.until)
-        return ["RAFT.ONCE", session.name, session.number, session.until_ms, *words]
+    def read(self, reply: Any, is_packed: bool = False) -> Any:
+        """The answer in a reply, or an error for `failed`."""
+        if isinstance(reply, ReplyError):
+            return self._error_in(reply)
+        if is_packed:
+            try:
+                return unpack_plain(reply)
+            except (TypeError, ValueError, RecursionError) as error:
+                return CommandError(f"{self.name} ran, but its answer cannot be read: {error}")
+        if self.kind.method is not None and type(reply) is dict and [*reply] == [IN_PROCESS]:
+            return unwrap_once(reply)
+        return reply
 
-    def is_early(self, now: float) -> bool:
-        """After TOOLATE: whether the write has time left by our clock, so the offset was wrong.
-
-        If so, its deadline is converted again. That is safe, since no earlier attempt can run.
-        """
-        if self._session is None or now >= self._session.until:
-            return False
-        self._session.until_ms = 0
-        return True
-
-    def left(self, now: float) -> float:
-        """Seconds until the timeout."""
-        return max(0.001, self.deadline - now)
-
-    def end(self) -> None:
-        """Release the command's session."""
-        session, self._session = self._session, None
-        if session is not None:
-            self._cluster.free_session(session)
-
-    def goes_on(self, now: float) -> None:
-        """Extend the timeout of a command that is blocked on a healthy node."""
-        self.deadline = now + self._seconds
-
-    def took(self, reply: Any, member: Address, now: float) -> float | None:
-        """Handle a reply. Returns None if it is final, or the seconds to wait before retrying.
-
-        Raises final errors, and an error for the timeout once that has passed.
-        """
-        if not isinstance(reply, ReplyError):
-            self.answer = reply
-            return None
-        detailed, reply = reply, read_details(reply)[0]
+    def _error_in(self, reply: ReplyError) -> RaftException:
         if self._group.number and str(reply).startswith("ASK 0 "):
-            self.slot = MACHINE
-            return self.refused(Moved(str(reply)), member, now)
-        if (moved := redirection(reply)) is not None:
-            self._moved = reply if self._group is self._cluster else None
-            self.slot = self._cluster.map.moved(str(moved))
-            return self.refused(moved, member, now)
-        error = failure_of(detailed, self._cluster.failures, self.kind.module)
-        if reply.code not in OURS:  # the program's errors are final, whatever they extend
-            raise error
-        if type(error) is Uncertain:
-            return self.lost(error, member, now)
-        if isinstance(error, TooLate) and self.kind.waits:  # it was blocked for a day
-            error = TryAgain(str(error))
-        if isinstance(error, SURELY_NOT):
-            return self.refused(error, member, now)
-        raise self.explained(error)
+            self.slot, self._redirection = MACHINE, Moved(str(reply))
+            return self._redirection
+        moved = redirection(reply)
+        if moved is None:
+            return failure_of(reply, self._cluster.failures, self.kind.module)
+        self._moved = reply if self._group is self._cluster else None
+        return self.redirected(moved)
 
-    def explained(self, error: BaseException) -> BaseException:
-        """A final error. If the attempts have used up a write's time, it says what they got."""
-        if type(error) is TooLate and self._last is not None:
-            return TooLate(f"{error}; the attempt before it got: {self._last}")
-        return error
+    def redirected(self, moved: Moved) -> Moved:
+        """Follow a node's MOVED at the next attempt. A program may have that code too."""
+        self.slot, self._redirection = self._cluster.map.moved(str(moved)), moved
+        return moved
 
-    def lost(self, error: BaseException, member: Address, now: float) -> float:
-        """Like `took`, for an attempt whose outcome is unknown."""
-        self._has_doubts = True
-        return self.refused(error, member, now)
+    def pause_after(self, error: BaseException, now: float, is_lost: bool = False) -> float:
+        """Like `failed`, but the caller's error is raised."""
+        outcome = self.failed(error, now, is_lost)
+        if isinstance(outcome, BaseException):
+            raise outcome
+        return outcome
 
-    def refused(self, error: BaseException, member: Address, now: float) -> float:
-        """Like `took`, for an attempt that had no effect. Raises errors that no retry can fix."""
-        if isinstance(error, (*SURELY_NOT, Uncertain)) or not isinstance(error, RaftException):
-            self._group.leave(member)
-        elif not isinstance(error, Moved):
-            raise error
-        self._last = error
-        self._tries += 1
-        rounds = self._tries - len(self._group.members)
-        pause = 0.0
-        if rounds >= 0:
-            longest = min(PAUSE_SECONDS_MAX, PAUSE_SECONDS * 2 ** min(rounds, 10))
-            pause = longest * random.uniform(0.5, 1.0)
-        if now + pause >= self.deadline:
-            raise self._over(member) from error
-        return pause
+    def _is_passing(self, error: BaseException) -> bool:
+        return error is self._redirection or Operation._is_passing(self, error)
+
+    def _pause(self, member_count: int = 1) -> float:
+        if self._last_error is not self._redirection:
+            self._group.leave(self.member)
+        return Operation._pause(self, len(self._group.members))
 
     def closed(self) -> RaftException:
-        """The error to raise when the client was closed."""
-        if self._has_doubts and not self.kind.is_read:
+        """The error when the client was closed."""
+        if self._may_have_happened():
             return Uncertain("this client was closed before the answer came")
         return RaftException("this client is closed")
 
-    def _over(self, member: Address) -> RaftException:
-        """The error to raise when the command times out."""
-        what, seconds = str(self._words[0])[:100], f"{self._seconds:g} s"
-        last = f"{member}: {self._last or type(self._last).__name__}"
-        if self._has_doubts and not self.kind.is_read:
-            never = "" if self._session is None else ", but it will not happen later"
-            return Uncertain(
-                f"{what} was not answered within {seconds}: it may have happened{never} (the last "
-                f"try, at {last})"
+    def timed_out(self, is_in_flight: bool = False) -> RaftException:
+        """See `Operation`."""
+        seconds, last = f"{self._seconds:g} s", self._last_error
+        what = "the command timed out" if last is None else str(last) or type(last).__name__
+        if self._may_have_happened(is_in_flight):
+            never = ", but it will not happen later" if self.kind.is_write else ""
+            error: RaftException = Uncertain(
+                f"{self.name} was not answered within {seconds}: it may have happened{never} (the "
+                f"last try, at {self.member}: {what})"
             )
-        return self._refusal(f"{what} did not happen: no member took it within {seconds} ({last})")
-
-    def failure(self, why: str, is_in_flight: bool = False) -> RaftException:
-        """The error for a command that is given up. Its class says whether it may have happened."""
-        what, last = str(self._words[0])[:100], "" if self._last is None else f" ({self._last})"
-        if (self._has_doubts or is_in_flight) and not self.kind.is_read:
-            last = last.replace("(", "(the last try: ", 1)
-            return Uncertain(f"{what} {why}: it may have happened{last}")
-        return self._refusal(f"{what} {why}: it did not happen{last}")
-
-    def _refusal(self, text: str) -> RaftException:
-        return next((kind for kind in SURELY_NOT if isinstance(self._last, kind)), ClusterDown)(
-            text
-        )
+        else:
+            error = self._refusal(
+                f"{self.name} did not happen: no member took it within {seconds} "
+                f"({self.member}: {what})"
+            )
+        error.__cause__ = last
+        return error

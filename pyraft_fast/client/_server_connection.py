@@ -24,6 +24,7 @@ class ServerConnection:
         parser: ReplyParser | None = None,
     ) -> None:  # fmt: skip
         self.member = member
+        self.is_packed = False  # see `expect_packed`
         self._parser = ReplyParser(text=True) if parser is None else parser
         self._socket = socket.create_connection(member, seconds)
         if context is not None:
@@ -33,6 +34,10 @@ class ServerConnection:
         self._poll = select.poll()
         self._poll.register(self._socket, select.POLLIN)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def expect_packed(self) -> None:
+        """From now on, the connection carries packed calls, whose replies are bytes."""
+        self.is_packed, self._parser = True, ReplyParser(text=False)
 
     def is_quiet(self) -> bool:
         """Whether nothing unexpected has arrived, such as the end of the stream."""

@@ -13,6 +13,8 @@ from collections.abc import Iterable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from pyraft_fast._calling.methods import Waiting
+from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._config.address import Address
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast.client._backups import fetch
@@ -21,16 +23,14 @@ from pyraft_fast.client._groups import GroupMap
 from pyraft_fast.client._rules import (
     CONNECT_SECONDS,
     GROUPS,
-    READ,
+    ClusterOperation,
     ClusterState,
-    CommandKind,
-    Operation,
+    LineKey,
 )
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.client._typed import asking
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
-from pyraft_fast.machines._calls import Waiting
 from pyraft_fast.machines._classes.machine import Machine
 
 if TYPE_CHECKING:
@@ -61,8 +61,7 @@ class Client(BaseClient):
 
     def _set_up(self) -> None:
         self._lines: set[ServerConnection] = set()  # all connections
-        # The idle ones, by group.
-        self._free: defaultdict[ClusterState, list[ServerConnection]] = defaultdict(list)
+        self._free: defaultdict[LineKey, list[ServerConnection]] = defaultdict(list)
         self._calls: dict[type[Machine], Any] = {}
         self._only: Address | None = None  # set by `stay`
         self._is_closed = False
@@ -121,7 +120,7 @@ class Client(BaseClient):
             return
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for group, farewell in self._cluster.farewells():
-                line = self._line(group, CONNECT_SECONDS)
+                line = self._line((group, False), CONNECT_SECONDS)
                 try:
                     line.limit(CONNECT_SECONDS)
                     line.send(farewell)
@@ -147,46 +146,49 @@ class Client(BaseClient):
         if self._pid != os.getpid():
             self._start_anew()
         seconds = self.timeout if timeout is None else timeout
-        operation = Operation(self._cluster, words, kind, time.monotonic(), seconds)
+        operation = ClusterOperation(self._cluster, words, kind, time.monotonic(), seconds)
         try:
             while not self._is_closed:
-                pause = self._try(operation)
-                if pause is None:
-                    break
-                time.sleep(pause)
-            else:
-                raise operation.closed()
+                value, is_lost = self._try(operation)
+                if not isinstance(value, BaseException):
+                    return value
+                time.sleep(operation.pause_after(value, time.monotonic(), is_lost))
+            raise operation.closed()
         finally:
             operation.end()
-        return operation.answer
 
-    def _try(self, operation: Operation) -> float | None:
-        """Make one attempt. Returns None when done, or the seconds to wait before the next."""
+    def _try(self, operation: ClusterOperation) -> tuple[Any, bool]:
+        """Make one attempt. Returns its answer or error, and whether its connection was lost."""
         group = operation.route()
-        member = self._only or group.current
+        key = group, operation.kind.method is not None
+        operation.member = self._only or group.current
         try:
-            line = self._line(group, operation.left(time.monotonic()))
+            line = self._line(key, operation.left(time.monotonic()))
         except (OSError, RaftException) as error:
             _raise_if_signalled(error)
-            return operation.refused(error, member, time.monotonic())
+            return error, False
+        operation.member = line.member
         try:
-            line.limit(min(self.silence, operation.left(time.monotonic())))
-            line.send(operation.frame(time.monotonic()))
+            now = time.monotonic()
+            line.limit(min(self.silence, operation.left(now)))
+            line.send(operation.frame(now, line.is_packed))
             reply = self._receive(group, line, operation)
         except OSError as error:
             self._drop(line)
             _raise_if_signalled(error)
-            return operation.lost(error, line.member, time.monotonic())
+            return error, True
         except BaseException:
             self._drop(line)
             raise
         if self._is_closed:
             self._drop(line)
         else:
-            self._free[group].append(line)
-        return operation.took(reply, line.member, time.monotonic())
+            self._free[key].append(line)
+        return operation.read(reply, line.is_packed), False
 
-    def _receive(self, group: ClusterState, line: ServerConnection, operation: Operation) -> Any:
+    def _receive(
+        self, group: ClusterState, line: ServerConnection, operation: ClusterOperation
+    ) -> Any:
         while True:
             try:
                 return line.receive(1)[0]
@@ -198,27 +200,29 @@ class Client(BaseClient):
 
     # Connections
 
-    def _line(self, group: ClusterState, seconds: float) -> ServerConnection:
+    def _line(self, key: LineKey, seconds: float) -> ServerConnection:
         """An idle or new connection to the current member."""
+        group = key[0]
         member = self._only or group.current
         with contextlib.suppress(IndexError):
             while True:
-                line = self._free[group].pop()
-                if line.member == member and line.is_quiet():
+                line = self._free[key].pop()
+                if line.member == member and group.clock.is_known and line.is_quiet():
                     return line
                 self._drop(line)
-        return self._connect(group, member, seconds)
+        return self._connect(key, member, seconds)
 
-    def _connect(self, group: ClusterState, member: Address, seconds: float) -> ServerConnection:
+    def _connect(self, key: LineKey, member: Address, seconds: float) -> ServerConnection:
+        group, is_for_calls = key
         line = ServerConnection(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
         self._lines.add(line)
         try:
             line.limit(min(self.silence, seconds))
-            greeting, count = group.greeting
+            greeting, count = group.greeting(is_for_calls)
             sent = time.monotonic()
             line.send(greeting)
-            replies = line.receive(count)
-            group.greeted(replies, sent, time.monotonic())
+            if group.greeted(line.receive(count), sent, time.monotonic()):
+                line.expect_packed()
         except BaseException:
             self._drop(line)
             raise
@@ -227,7 +231,7 @@ class Client(BaseClient):
     def _is_well(self, group: ClusterState, member: Address) -> bool:
         """Whether a silent node still serves new connections."""
         try:
-            self._drop(self._connect(group, member, self.silence))
+            self._drop(self._connect((group, False), member, self.silence))
         except (OSError, RaftException) as error:
             _raise_if_signalled(error)
             return False

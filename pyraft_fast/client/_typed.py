@@ -1,56 +1,52 @@
-"""Machine calls over a connection: encodes their arguments.
+"""The arguments of a call to a machine, on a client's connection.
 
-A node takes lists and dicts from its own program as they are. Over a connection they travel as
-JSON, as from any Redis client.
+They travel as one msgpack string. A node of release 0.6 takes only text and JSON, as from any Redis
+client, so there we refuse what would arrive changed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from msgspec import DecodeError
 from msgspec.inspect import AnyType, StrType
 
-from pyraft_fast.client._rules import CommandKind
+from pyraft_fast._calling.methods import Ask
+from pyraft_fast._calling.operation import CommandKind, kind_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
-from pyraft_fast.machines._calls import Ask
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
 from pyraft_fast.machines._values.codecs import CALL
 from pyraft_fast.machines._values.plain import replace_leaves, to_json
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.protocol._plain import pack_plain
 
 Send = Callable[[list[Any], CommandKind], Future]
 
 
 def asking(machine: type[Machine], send: Send) -> Ask:
-    """Adapt a client's `send` to the function that `machines._calls` expects."""
-    methods = {method.name: method for method in shape_of(machine).methods.values()}
+    """Adapt a client's `send` to the function that `_calling.methods` expects."""
+    methods = shape_of(machine).methods.values()
+    known = {method.name: (method.pinned, kind_of(machine, method)) for method in methods}
 
     def ask(words: list[Any]) -> Future:
-        method = methods[words[0]]
-        try:
-            check_arguments(method, words)
-            sent = written(method, words)
-        except CommandError as error:  # as on a node, it is raised when the answer is awaited
-            refusal = Future(words)
-            refusal.set(error)
-            return refusal
-        return send(sent, kind_of(machine, method))
+        words[0], kind = known[words[0]]
+        return send(words, kind)
 
     return ask
 
 
-def kind_of(machine: type[Machine], method: Method) -> CommandKind:
-    """How a machine's command is sent."""
-    return CommandKind(
-        method.is_write, not method.is_write, method.waits, machine.__module__, method.pinned
-    )
+def packed(words: Sequence[Any]) -> list[Any]:
+    """A call's name, and all its arguments in one word. Raises CommandError."""
+    try:
+        return [words[0], pack_plain(words[1:])]
+    except (TypeError, ValueError, RecursionError) as error:
+        raise CommandError(f"the arguments of {words[0]} cannot be sent: {error}") from None
 
 
-def check_arguments(method: Method, words: list[Any]) -> None:
+def check_arguments(method: Method, words: Sequence[Any]) -> None:
     """Raise the CommandError that a node would raise for the same call from its own program.
 
     The node cannot do this for us: on the wire, the number 5 and the string "5" look the same.
@@ -61,22 +57,23 @@ def check_arguments(method: Method, words: list[Any]) -> None:
             parameter.read(word, is_typed=True)
 
 
-def written(method: Method, words: list[Any]) -> list[Any]:
-    """Encode a call's words. Raises CommandError for a None that would arrive as a string."""
+def written(method: Method, words: Sequence[Any]) -> list[Any]:
+    """A call's words as text. Raises CommandError for an argument that would arrive changed."""
+    check_arguments(method, words)
     defaults = [parameter.default for parameter in method.signature.parameters.values()]
     while len(words) > method.least + 1 and words[-1] is None:
         if len(words) > len(method.parameters) + 1 or defaults[len(words) - 2] is not None:
             break
         words = words[:-1]  # omitting it means the same
-    sent = words[:1]
+    sent = [words[0]]
     for at, word in enumerate(words[1:]):
         parameter = method.parameters[at] if at < len(method.parameters) else method.more
+        if parameter is not None and _becomes_text(parameter, word):
+            raise CommandError(
+                f"{method.name}: {parameter.name} would arrive as a string, because this node "
+                "takes calls only as text: upgrade it to release 0.7"
+            )
         if word is None:
-            if parameter is None or parameter.read("null") is not None:
-                raise CommandError(
-                    f"{method.name}: None cannot be sent in place of a string: give the "
-                    "parameter a default of None, and put it last"
-                )
             word = "null"
         elif isinstance(word, bool):
             word = _spelled(word, parameter)
@@ -90,6 +87,17 @@ def written(method: Method, words: list[Any]) -> list[Any]:
             word = text.encode()
         sent.append(word)
     return sent
+
+
+def _becomes_text(parameter: Parameter, word: Any) -> bool:
+    """Whether a value that is no string would be read as one, as 5 is for `int | str`."""
+    if isinstance(word, str) or not parameter.form.traits.kinds & {StrType, AnyType}:
+        return False
+    text = word.decode("latin-1") if isinstance(word, bytes) else to_json(_with_text_keys(word))
+    try:
+        return isinstance(parameter.read(text), str)
+    except CommandError:  # the node will say what is wrong
+        return False
 
 
 def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:

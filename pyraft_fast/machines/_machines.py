@@ -12,7 +12,6 @@ from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._legacy.machines.levels import EarlierLevels
 from pyraft_fast.errors import ConfigError, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._calls import Ask
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.savepoints import EarlierMachine, OtherMachine
 from pyraft_fast.machines._classes.shape import Method, Shape, shape_of
@@ -203,7 +202,7 @@ class Machines:
             other = EarlierMachine(other, kind, lineage.other_mismatch(wanted))
         return cast(Machine, other)
 
-    def submit_pinned(self, submit: Ask, words: list[Any]) -> Future:
+    def submit_pinned(self, submit: Callable[[list[Any]], Future], words: list[Any]) -> Future:
         """Call `submit`, so that this program's call gets its own meaning or is refused."""
         return submit([self.methods[words[0]][1], *words[1:]])
 

@@ -1,20 +1,21 @@
 """How a program's exception travels to our own client: its classes, attributes and traceback.
 
 A connection asks for this with `CLIENT SETINFO ERRORS DETAILED`. It then gets such an error as
-`-RAFT.RAISED {...}`, with the usual error line inside the JSON. The details are only names and
-plain values, so reading them runs no code that the sender chooses.
+`-RAFT.RAISED {...}`, with the usual error line inside the JSON. The details are names and
+plain values, and reading them imports nothing. Enums and records go through an `ObjectCodec`.
 """
 
 from __future__ import annotations
 
 import contextlib
+import linecache
 import sys
 import traceback
 from collections.abc import Callable, Iterator
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from types import ModuleType
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 from uuid import UUID
 
 import msgspec
@@ -26,6 +27,10 @@ ErrorT = TypeVar("ErrorT", bound=BaseException)
 CODE: Final = "RAFT.RAISED"
 DETAILS_BYTES_MAX: Final = 16 * 1024  # beyond that, only the error line is sent
 VALUE_BYTES_MAX: Final = 2048  # of one attribute, or of all `args`
+OBJECTS_BYTES_MAX: Final = 8 * 1024  # of one attribute with enums or records in it
+TRACEBACK_LENGTH_MAX: Final = 4096  # its end is kept
+CAUSES_MAX: Final = 3
+OBJECT: Final = "object"  # in place of a type's name
 ITEMS_MAX: Final = 256  # in a list or dict
 DEPTH_MAX: Final = 4
 FRAMES_MAX: Final = 20  # the innermost
@@ -38,6 +43,9 @@ CONTAINERS: Final[dict[str, Callable[[Any], Any]]] = {
     kind.__name__: kind for kind in (list, tuple, set, frozenset, dict)
 }
 
+# Turns an enum member or a record into JSON's terms, or back. It may raise anything.
+ObjectCodec: TypeAlias = Callable[[Any], Any]
+
 
 class Details(msgspec.Struct):
     """What a client learns about an exception."""
@@ -48,13 +56,19 @@ class Details(msgspec.Struct):
     attributes: dict[str, Any]
     frames: list[tuple[str, int, str]]  # file, line and function
     text: str | None = None  # what `str` gave; release 0.4 sends none
+    # Release 0.6 neither sends nor reads these two.
+    objects: dict[str, Any] = {}  # the attributes, or "args", that have enums or records in them
+    traceback: str = ""
 
     def restore(self, error: BaseException) -> None:
         """Give an exception these attributes, and a cause that shows where it was raised."""
         for name, value in self.attributes.items():
             with contextlib.suppress(AttributeError, TypeError):  # read-only here
                 BaseException.__setattr__(error, name, value)
-        if self.frames:
+        if self.traceback:
+            cause = RemoteTraceback(f"the command failed on the node at:\n{self.traceback}")
+            BaseException.__setattr__(error, "__cause__", cause)
+        elif self.frames:
             BaseException.__setattr__(error, "__cause__", RemoteTraceback.at(self.frames))
 
 
@@ -92,7 +106,7 @@ def with_details(reply: Any) -> Any:
     return ReplyError(details) if details else reply
 
 
-def details_of(error: RaftException) -> str:
+def details_of(error: RaftException, pack_object: ObjectCodec | None = None) -> str:
     """The detailed error line for an exception of the program; "" for one of our own."""
     if "_details" in vars(error):  # it was raised on another node
         return str(vars(error)["_details"])
@@ -102,23 +116,33 @@ def details_of(error: RaftException) -> str:
     if raised is error and frames is None and type(error).__module__.startswith("pyraft_fast."):
         return ""
     try:
-        text = msgspec.json.encode(describe(error.wire(), raised))
+        details = describe(error.wire(), raised, pack_object)
+        text = msgspec.json.encode(details)
+        if len(text) > DETAILS_BYTES_MAX:
+            text = msgspec.json.encode(msgspec.structs.replace(details, objects={}, traceback=""))
     except Exception:  # the program's class may do anything, and no write must fail for it
         return ""
     return f"{CODE} {text.decode()}" if len(text) <= DETAILS_BYTES_MAX else ""
 
 
-def describe(line: str, raised: BaseException) -> Details:
+def describe(line: str, raised: BaseException, pack_object: ObjectCodec | None = None) -> Details:
     """The details of an exception, for which other clients get `line`."""
     frames = program_frames(raised.__traceback__)
     fields = dict(vars(raised))
     for kind, names in BUILT_IN_FIELDS.items():
         if isinstance(raised, kind):
             fields.update((name, one) for name in names if (one := getattr(raised, name, None)))
-    attributes = {}
-    for name, value in fields.items():
-        if name != "_is_value" and (packed := _pack_small(value)) is not None:
-            attributes[name] = packed
+    fields.pop("_is_value", None)
+    attributes, objects = {}, {}
+    for name, value in (*fields.items(), ("args", raised.args)):
+        plain = _pack_small(value)
+        if plain is not None:
+            attributes[name] = plain
+        if pack_object is not None:
+            exact = _pack_small(value, pack_object)
+            if exact is not None and msgspec.json.encode(exact) != msgspec.json.encode(plain):
+                objects[name] = exact
+    args = attributes.pop("args", None)
     places = [
         (frame.f_code.co_filename, number or 0, frame.f_code.co_name)
         for frame, number in traceback.walk_tb(frames)
@@ -127,43 +151,75 @@ def describe(line: str, raised: BaseException) -> Details:
     return Details(
         line,
         [(str(cls.__module__), cls.__qualname__) for cls in type(raised).__mro__[:-1]],
-        _pack_small(raised.args) or _pack((text,), 0),
+        args or _pack((text,), 0, None),
         attributes,
         places[-FRAMES_MAX:],
         text if len(text) <= VALUE_BYTES_MAX else None,
+        objects,
+        _traceback_text(raised) if places else "",
     )
 
 
-def _pack_small(value: Any) -> Any:
+def _traceback_text(raised: BaseException) -> str:
+    """The program's lines that led to an exception, after those of its causes.
+
+    The standard library's text takes ten times as long, since it parses each line to mark a column.
+    """
+    parts: list[str] = []
+    error: BaseException | None = raised
+    while error is not None and len(parts) <= CAUSES_MAX:
+        lines = []
+        for frame, number in traceback.walk_tb(program_frames(error.__traceback__)):
+            code = frame.f_code
+            lines.append(f'  File "{code.co_filename}", line {number}, in {code.co_name}')
+            if source := linecache.getline(code.co_filename, number or 0).strip():
+                lines.append(f"    {source}")
+        ending = f"{type(error).__qualname__}: {text_of(error)[:VALUE_BYTES_MAX]}"
+        parts.append("\n".join([*lines[-2 * FRAMES_MAX :], ending]))
+        has_cause = error.__cause__ is not None or error.__suppress_context__
+        error = error.__cause__ if has_cause else error.__context__
+    text = "\n\nThat exception led to this one:\n\n".join(reversed(parts))
+    return text[-TRACEBACK_LENGTH_MAX:].encode(errors="backslashreplace").decode()
+
+
+def _pack_small(value: Any, pack_object: ObjectCodec | None = None) -> Any:
     """Like `_pack`, but None for a value that is too large or of another type."""
-    with contextlib.suppress(TypeError, ValueError, OverflowError):
-        packed = _pack(value, 0)
-        if len(msgspec.json.encode(packed)) <= VALUE_BYTES_MAX:
+    bytes_max = VALUE_BYTES_MAX if pack_object is None else OBJECTS_BYTES_MAX
+    with contextlib.suppress(Exception):
+        packed = _pack(value, 0, pack_object)
+        if len(msgspec.json.encode(packed)) <= bytes_max:
             return packed
     return None
 
 
-def _pack(value: Any, depth: int) -> Any:
+def _pack(value: Any, depth: int, pack_object: ObjectCodec | None) -> Any:
     """A value as [type, data], in terms of JSON. Raises TypeError."""
     kind: Any = type(value)
     name = kind.__name__
-    if value is None or isinstance(value, (str, int, float)):
-        return ["", value]
     if SCALARS.get(name) is kind:
         return [name, value]
+    if pack_object is not None and kind.__module__ != "builtins":
+        return [OBJECT, pack_object(value)]
+    if value is None or isinstance(value, (str, int, float)):
+        return ["", value]
     if CONTAINERS.get(name) is not kind or len(value) > ITEMS_MAX or depth > DEPTH_MAX:
         raise TypeError(name)
-    return [name, [_pack(item, depth + 1) for item in (value.items() if name == "dict" else value)]]
+    items = value.items() if name == "dict" else value
+    return [name, [_pack(item, depth + 1, pack_object) for item in items]]
 
 
-def _unpack(packed: Any) -> Any:
+def _unpack(packed: Any, unpack_object: ObjectCodec | None = None) -> Any:
     name, data = packed
     if name in CONTAINERS:
-        return CONTAINERS[name](map(_unpack, data))
+        return CONTAINERS[name](_unpack(item, unpack_object) for item in data)
+    if name == OBJECT and unpack_object is not None:
+        return unpack_object(data)
     return msgspec.convert(data, SCALARS[name]) if name else data
 
 
-def read_details(reply: ReplyError) -> tuple[ReplyError, Details | None]:
+def read_details(
+    reply: ReplyError, unpack_object: ObjectCodec | None = None
+) -> tuple[ReplyError, Details | None]:
     """Split an error reply into the usual one and its details, if it has any."""
     if reply.code != CODE:
         return reply, None
@@ -175,6 +231,13 @@ def read_details(reply: ReplyError) -> tuple[ReplyError, Details | None]:
         }
     except (msgspec.DecodeError, LookupError, TypeError, ValueError, RecursionError):
         return reply, None
+    for name, packed in details.objects.items():
+        with contextlib.suppress(Exception):  # this program lacks a class, or has another
+            value = _unpack(packed, unpack_object)
+            if name == "args":
+                details.args = tuple(value)
+            else:
+                details.attributes[name] = value
     return ReplyError(details.line), details
 
 

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final, TypeVar
 
+from pyraft_fast._calling.methods import Ask, Calls
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._native import _entry
 from pyraft_fast._server.memory.expiry import LATE_MS, Expiry
@@ -32,7 +33,6 @@ from pyraft_fast.errors import (
     program_frames,
 )
 from pyraft_fast.future import Future
-from pyraft_fast.machines._calls import Ask, Calls
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._versions.release import classes_of

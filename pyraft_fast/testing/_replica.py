@@ -8,6 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol
 
+from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.call_mark import MARK_BYTES
@@ -20,7 +21,6 @@ from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast._tools.replay.tracer import Tracer
-from pyraft_fast.client._retrier import Retrier
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel
@@ -105,13 +105,16 @@ class SimulatedEngine(Engine):
     read_entries = read_backup = begin_backup  # type: ignore[assignment]
 
 
-class SimulatedRetrier(Retrier):
+class SimulatedSender(ProgramSender):
     """Retries on the cluster's time."""
 
-    def ask(self, timeout: float, words: list[Any]) -> Future:
-        """See `Retrier`."""
+    def ask(
+        self, words: list[Any], blocks: bool, level: ReadLevel | None, timeout: float | None
+    ) -> Future:
+        """See `ProgramSender`."""
+        ask = partial(super().ask, words, blocks, level, timeout)
         engine: SimulatedEngine = self.node.engine
-        return engine.drive(partial(super().ask, timeout, words))
+        return ask() if timeout is None else engine.drive(ask)
 
 
 class UnsyncedDisk(OsDisk):
@@ -184,7 +187,7 @@ class InProcessReplica(NodeService):
         self.node.store.background_jobs.wake = None  # so indexes are built at once
         self.node.machines.feed.make_future = partial(NextChange, self.owner)
         self.node.machines.feed.keep()
-        self.node._retrier = SimulatedRetrier(self.node, self.loop)
+        self.node._sender = SimulatedSender(self.node, self.loop)
 
     def open(self) -> None:
         """Serve the program, but no clients."""

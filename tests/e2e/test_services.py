@@ -13,8 +13,8 @@ import pytest
 import redis
 
 from pyraft_fast import Future, Machine, Node, read, write
+from pyraft_fast._calling.methods import OrderedSender
 from pyraft_fast.errors import Denied, TryAgain, Unavailable, Uncertain, WrongPass
-from pyraft_fast.machines._calls import OrderedSender
 from tests.e2e.cluster import connect, free_port
 
 pytestmark = pytest.mark.smoke

@@ -24,7 +24,9 @@ import pytest
 import redis
 
 from pyraft_fast import Node
+from pyraft_fast._calling.worker_lines import WorkerLine
 from pyraft_fast._server.relay import rendezvous
+from pyraft_fast._storage.names import calls_socket_name, socket_name
 from pyraft_fast.errors import HandlerError, NoAnswer, StartError, TryAgain
 from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually, free_port
 from tests.e2e.sharing import Item, Shop, SoldOut, Worker, shared_node
@@ -215,12 +217,20 @@ def test_writes_happen_once_when_the_owner_ends(
 
 
 @pytest.mark.long
-def test_a_write_whose_answer_was_lost_is_not_repeated(server: Server) -> None:
+def test_a_write_whose_answer_was_lost_is_not_repeated(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def lose(line: WorkerLine) -> list[Any]:
+        if read_line(line):
+            monkeypatch.undo()
+            os.kill(owner.pid, signal.SIGKILL)
+        return []
+
     owner = server.worker()
     node = server.node()
-    link = node._this_run.sharing._link  # type: ignore[union-attr]
     node.sync[Shop].up()
-    link.on_answer = lambda *_: os.kill(owner.pid, signal.SIGKILL)  # type: ignore[union-attr]
+    read_line = WorkerLine._read
+    monkeypatch.setattr(WorkerLine, "_read", lose)
     assert node.sync[Shop].up() == 2
     assert node.sync[Shop].up() == 3
 
@@ -273,7 +283,8 @@ def test_relay_clients_need_no_password_and_others_cannot_use_the_socket(
     with connect(server.port, ssl=True, ssl_cert_reqs="none") as client:  # noqa: SIM117
         with pytest.raises(redis.AuthenticationError):
             client.execute_command("shop.up")
-    assert stat.S_IMODE((server.folder / rendezvous.socket_name("1")).stat().st_mode) == 0o600
+    for name in (socket_name("1"), calls_socket_name("1")):
+        assert stat.S_IMODE((server.folder / name).stat().st_mode) == 0o600
 
 
 def test_the_owner_turns_away_another_user(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -281,9 +292,10 @@ def test_the_owner_turns_away_another_user(server: Server, monkeypatch: pytest.M
     server.node()
     monkeypatch.chdir(server.folder)
     monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
-    with socket.socket(socket.AF_UNIX) as stranger:
-        stranger.connect(rendezvous.socket_name("1"))
-        assert stranger.recv(100) == b""
+    for name in (socket_name("1"), calls_socket_name("1")):
+        with socket.socket(socket.AF_UNIX) as stranger:
+            stranger.connect(name)
+            assert stranger.recv(100) == b""
     with pytest.raises(StartError, match="of another user"):
         rendezvous.connect(str(server.folder), "1", os.getpid())
 
@@ -296,7 +308,10 @@ shared_node(sys.argv[1], int(sys.argv[2])).start()
 
 
 def test_an_owner_with_another_protocol_is_refused(tmp_path: Path) -> None:
-    with rendezvous.listen(str(tmp_path), "1") as listener, ThreadPoolExecutor(1) as pool:
+    with (
+        rendezvous.listen(str(tmp_path), socket_name("1")) as listener,
+        ThreadPoolExecutor(1) as pool,
+    ):
         connecting = pool.submit(rendezvous.connect, str(tmp_path), "1", 7)
         with listener.accept()[0] as old:
             old.sendall(rendezvous.GREETING.pack(b"relay 1\n", 7))
@@ -356,7 +371,7 @@ def test_the_shutdown_command_stops_the_node_in_all_workers(server: Server) -> N
     with connect(server.port) as client:
         client.shutdown()
     assert node.join(WAIT_SECONDS) and owner.run(has_stopped)
-    assert not (server.folder / rendezvous.socket_name("1")).exists()
+    assert not any(path.is_socket() for path in server.folder.iterdir())
     with pytest.raises(TryAgain, match="not running"):
         node.sync[Shop].up()
 

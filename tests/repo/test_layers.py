@@ -39,16 +39,17 @@ LAYERS: dict[str, set[str]] = {
     "machines": {"_commands", "protocol", "worker"},
     "ready": {"_commands", "machines"},  # as any program could write them, but for the levels
     "_snapshots": {"_commands", "_ipc", "_storage", "machines"},
-    "client": {"_config", "_snapshots", "machines", "protocol"},
-    "_server": SERVER | {"_server.sharding", "common", "worker"},
-    "_server.sharding": SERVER - {"_ipc"} | {"client"},  # the server gives it a replica
-    "_server.relay": SERVER | {"_server", "client", "machines"},
-    "_server.tasks": {"_ipc", "machines"},
+    "_calling": {"_commands", "_config", "_ipc", "machines", "protocol"},
+    "client": {"_calling", "_commands", "_config", "_snapshots", "machines", "protocol"},
+    "_server": SERVER | {"_calling", "_server.sharding", "common", "worker"},
+    "_server.sharding": SERVER - {"_ipc"} | {"_calling"},  # the server gives it a replica
+    "_server.relay": SERVER | {"_calling", "_server", "machines"},
+    "_server.tasks": {"_calling", "_ipc", "machines"},
     "_server.web": {"_config", "_ipc"},  # asks its node for the status
     "_server.zookeeper": {"__init__", "_commands", "client", "machines"},
-    "_node": {"_commands", "_config", "_ipc", "machines", "worker"}
+    "_node": {"_calling", "_commands", "_config", "_ipc", "machines", "worker"}
     | {"_server", "_server.relay", "_server.tasks", "_server.web"},
-    "node": {"_commands", "_config", "_node", "client", "log", "machines", "worker"}
+    "node": {"_calling", "_commands", "_config", "_node", "log", "machines", "worker"}
     | {"_server", "_server.tasks", "_server.zookeeper"},
     "_deferred": {"node"},
     "raft": {"_commands", "_config", "_config.files", "_deferred", "_storage", "common"}
@@ -68,7 +69,7 @@ LAYERS: dict[str, set[str]] = {
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
     "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
-    | {"client", "log", "machines", "node", "worker"},
+    | {"_calling", "log", "machines", "node", "worker"},
     "cli": {"_config", "_server", "_server.sharding", "_storage", "raft"}
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
     "run_raft": {"cli"},

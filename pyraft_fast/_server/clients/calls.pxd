@@ -14,9 +14,10 @@ cdef class Call(Origin):
     cdef public object words, future, value
     cdef public Py_ssize_t offset
     cdef public CallQueue calls
-    cdef bint is_in_window
+    cdef bint is_in_window, is_remote
 
     cpdef finish(self, value)
+    cpdef answer(self, value)
 
 
 cdef class CallQueue:

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._calling.program import too_many_calls
 from pyraft_fast._commands.gate import WAIT, Caller
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.words import Words
@@ -21,22 +22,15 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN, Reader
-from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
 
 NO_ANSWER: Final = object()
 
 
-def too_many_calls() -> TryAgain:
-    """The program's form of back-pressure. With a client, we stop reading its socket instead."""
-    return TryAgain(
-        "too many commands of this process are waiting for their answers; this one was not "
-        "executed: wait for some of them, then try it again"
-    )
-
-
-def _late_answer(value: object) -> object:
+def late_answer(value: object) -> object:
+    """The answer of a command that has blocked, for a caller in Python."""
     return None if value is NIL_ARRAY else handed_out(value)
 
 
@@ -54,6 +48,7 @@ class Call(Origin):
         self.future = future
         self.calls: CallQueue | None = None  # while it counts there
         self.is_in_window = False
+        self.is_remote = False  # it comes from another worker
         self.value: Any = NO_ANSWER
 
     def deliver(self, value: object, source: object) -> None:
@@ -69,15 +64,19 @@ class Call(Origin):
                 self.finish(value)
 
     def finish(self, value: object) -> None:
-        """Give the future its answer, or let it follow the future that the handler returned."""
+        """End the call with an answer, or with the future that its handler returned."""
         self.value = NO_ANSWER
         if self.calls is not None:
             self.calls.finished(self)
             self.calls = None
+        self.answer(None if value is NIL_ARRAY else value)
+
+    def answer(self, value: object) -> None:
+        """Pass that on to the caller."""
         if isinstance(value, Future):
-            self.future.follow(value, _late_answer)
+            self.future.follow(value, late_answer)
         else:
-            self.future.set(None if value is NIL_ARRAY else value)
+            self.future.set(value)
 
     def release(self, answer: object) -> None:
         self.finish(answer)
@@ -205,7 +204,8 @@ class CallQueue:
         reader = self.reader
         if reader.holder is not None and reader.holder.hold(call, value):
             return False
-        if self.count == 1 and not self.is_holding() and reader.gate.closed is None:
+        is_alone = self.count == 1 and not (call.is_remote or self.is_holding())
+        if is_alone and reader.gate.closed is None:
             reader.proposer.delegate()
         return True
 

@@ -34,7 +34,7 @@ cdef class Connection(Origin):
     cdef public object parked
     cdef public int proto
     cdef public int mute
-    cdef public bint wants_details
+    cdef public bint wants_details, is_packed
     cdef public object late
     cdef public Py_ssize_t late_at
     cdef public Py_ssize_t answered

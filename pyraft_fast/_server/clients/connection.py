@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from pyraft_fast._calling.packed_calls import pack_reply
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_each
 from pyraft_fast._config.address import address_of
@@ -77,6 +78,7 @@ class Connection(Origin):
         self.proto = 2
         self.mute = SPEAK
         self.wants_details = False  # about the program's exceptions; see `protocol._failures`
+        self.is_packed = False  # it carries only calls to machines; see `packed_calls`
         self.late: deque[tuple[int, object]] = deque()  # (number of earlier answers, value)
         self.late_at = 0  # the value of `answered` at which the first late answer is due
         self.answered = 0
@@ -207,7 +209,7 @@ class Connection(Origin):
     def deliver(self, value: object, source: object) -> None:
         self.answered += 1
         is_plain = type(value) is not dict and not isinstance(value, Exception)
-        if not is_plain or self.mute or self.closing or self.wants_details:
+        if not is_plain or self.mute or self.closing or self.wants_details or self.is_packed:
             self.emit(value, source)
         else:
             encode_into(self.out, value, self.proto, source)
@@ -356,7 +358,9 @@ class Connection(Origin):
     def emit(self, value: object, source: object = None) -> None:
         if self.transport is None:
             return
-        if self.wants_details and not self.caller.is_restricted:
+        if self.is_packed:
+            value = pack_reply(value, self.wants_details and not self.caller.is_restricted)
+        elif self.wants_details and not self.caller.is_restricted:
             value = with_details(value)
         elif isinstance(value, Exception) and self._is_outage(value) and self.front.is_away():
             value = Loading(str(value))

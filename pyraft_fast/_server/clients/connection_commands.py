@@ -226,8 +226,8 @@ def client_getname(connection: Connection, words: Words) -> str | None:
     return connection.info.name or None
 
 
-def client_setinfo(connection: Connection, words: Words) -> Status:
-    """CLIENT SETINFO LIB-NAME|LIB-VER value, or CLIENT SETINFO ERRORS DETAILED."""
+def client_setinfo(connection: Connection, words: Words) -> Reply:
+    """CLIENT SETINFO LIB-NAME|LIB-VER value, or ERRORS DETAILED, or CALLS PACKED."""
     field = words[2].lower()
     if not is_plain(words[3]):
         raise CommandError(f"{field} cannot contain spaces, newlines or special characters.")
@@ -237,9 +237,23 @@ def client_setinfo(connection: Connection, words: Words) -> Status:
         connection.info.lib_ver = words[3]
     elif field == "errors" and words[3].lower() == "detailed":
         connection.wants_details = True
+    elif field == "calls" and words[3].lower() == "packed":
+        return _pack_calls(connection)
     else:
         raise CommandError(f"Unrecognized option '{words[2][:128]}'")
     return OK
+
+
+def _pack_calls(connection: Connection) -> Reply:
+    """Let a connection carry nothing but `packed_calls` after this reply."""
+    front = connection.front
+    is_listening = subscriptions.find(connection) is not None or connection in front.monitors
+    is_busy = connection.waiting or connection.transaction is not None
+    if is_listening or is_busy or connection.rows is not front.rows:
+        raise CommandError("only an idle connection without tracking can carry packed calls")
+    connection.emit(OK)
+    connection.is_packed = True
+    return NO_REPLY
 
 
 def client_id(connection: Connection, words: Words) -> int:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from asyncio import Transport
 from typing import Any
 
+from pyraft_fast._calling.packed_calls import unpack_call
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._native._resp import Parser
@@ -220,6 +221,13 @@ class Dispatcher:
             if self._window.is_full(client.answered, client.waiting):
                 self._throttled_at = front.loop.time()
                 break
+            if client.is_packed:
+                try:
+                    words = unpack_call(words, self._row_of_call)
+                except CommandError as error:
+                    client.reply(error)
+                    taken += 1
+                    continue
             added_bytes = proposer.added_bytes
             row = self._find(words[0])
             verdict = front.gate.admit(client.caller, None if row is None else row.whole, words)
@@ -305,6 +313,9 @@ class Dispatcher:
         row = client.known.get(name)
         return client.rows.find(name, client.offset) if row is None else row
 
+    def _row_of_call(self, name: str) -> Any:
+        return self._find(name)
+
     def _refuse(self, row: BoundCommand | None, words: list[str], error: RaftException) -> None:
         client = self.connection
         if (row is None or not row.least <= len(words) <= row.most) and is_http(words):
@@ -325,7 +336,9 @@ class Dispatcher:
         row.stats.calls += 1
         # After RPUSH has woken a client, LLEN must not count the element that this client gets.
         if front.promised and not (
-            front.promised.keys().isdisjoint(words) or client.caller.reads_locally
+            client.is_packed
+            or front.promised.keys().isdisjoint(words)
+            or client.caller.reads_locally
         ):
             front.proposer.follow(client)
         if front.proposer.may_piggyback(client):

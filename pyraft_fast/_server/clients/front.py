@@ -65,6 +65,7 @@ class Front:
         self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
         self.calls = CallQueue(loop, rows, reader, self.retry_later)
         self.clients: dict[int, Connection] = {}
+        self.workers: dict[Any, None] = {}  # the connections of a web server's other workers
         self.held: dict[Connection, None] = {}  # by the gate, or because the proposer is full
         self.monitors: dict[Connection, None] = {}
         self.promised: dict[Any, int] = {}  # keys that waiting clients are taking from
@@ -160,13 +161,17 @@ class Front:
     def halt(self, reason: str) -> None:
         """The node's state may be wrong, so no answer that came from it may leave."""
         error = Uncertain(f"{reason}; the command may have been executed")
-        for origin in [*self.proposer.dirty, *self.clients.values()]:
+        for origin in [*self.proposer.dirty, *self.clients.values(), *self.workers]:
             origin.lapse(error)
+
+    def is_stopping(self) -> bool:
+        """Whether the node refuses commands because it shuts down."""
+        return isinstance(self.gate.closed, TryAgain)
 
     def is_away(self) -> bool:
         """Whether the node is starting, stopping or cut off, so that clients have to reconnect."""
         if self.gate.closed is not None:
-            return isinstance(self.gate.closed, TryAgain)  # a removed node will not be back
+            return self.is_stopping()  # a removed node will not be back
         return self.is_cut_off or self.gate.startup is not None
 
     def is_answered(self) -> bool:
@@ -180,6 +185,8 @@ class Front:
 
     def close_clients(self) -> None:
         """Flush and close all connections."""
+        for worker in list(self.workers):
+            worker.close()
         for client in list(self.clients.values()):
             client.close()
             client.flush()
@@ -196,3 +203,5 @@ class Front:
                 if client.socket is not None:
                     os.dup2(null.fileno(), client.socket.fileno(), inheritable=False)
                     client.socket = None
+            for worker in self.workers:
+                os.dup2(null.fileno(), worker.fd, inheritable=False)

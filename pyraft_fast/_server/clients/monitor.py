@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Final
 
+from pyraft_fast._calling.packed_calls import as_text
 from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.state.databases import database_at
@@ -184,7 +185,7 @@ def show(connection: Connection, words: list[str]) -> None:
         return
     now = time.time()
     where = f"{database_at(connection.offset)} {connection.info.peer}"
-    shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
+    shown = shortened([*map(as_text, words)], SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
     line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
     for monitor in list(connection.front.monitors):
         monitor.receive(line)

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from pyraft_fast._calling.packed_calls import as_text
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import MULTI, PASSWORD, SCRIPT, TOPLEVEL
 from pyraft_fast._commands.acl.plans import PLANS_MAX, Plan, plan_of
@@ -60,7 +61,10 @@ class ClientIdentity(Caller):
         self._connection: Any = weakref.ref(connection)
 
     def denial(self, command: Signature, words: Any) -> RaftException | None:
-        return self._permissions.check(self._connection(), command, words)
+        connection = self._connection()
+        if connection.is_packed:
+            words = [as_text(word) for word in words]
+        return self._permissions.check(connection, command, words)
 
 
 class Permissions:
@@ -248,7 +252,7 @@ class Permissions:
             self._close(connection)
         parked = connection.parked
         if parked is not None and parked.cmd:
-            denial = self._denial(user, [str(word) for word in parked.cmd])
+            denial = self._denial(user, [as_text(word) for word in parked.cmd])
             if denial is not None:
                 self._front.loop.call_soon(parked.leave, refused(denial, user.name))
 

@@ -68,6 +68,10 @@ class Ports:
         for port in self._ports:
             port.on_refusal = front.count_refusal
 
+    def add(self, port: ClientPort) -> None:
+        """Close another port along with these."""
+        self._ports.append(port)
+
     def _plain(self) -> Dispatcher:
         return Dispatcher(Connection(self._front))
 

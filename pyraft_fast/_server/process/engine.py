@@ -20,6 +20,8 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Final, Protocol
 
+from pyraft_fast._calling.program import too_many_calls
+from pyraft_fast._calling.worker_lines import WorkerLines
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
 from pyraft_fast._commands.blocking import PendingRead
@@ -37,7 +39,7 @@ from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.callbacks import Callbacks
-from pyraft_fast._server.clients.calls import Call, too_many_calls
+from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.cluster.roles import NO_ROLE
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.digests.marker import refuse_diverged
@@ -49,7 +51,7 @@ from pyraft_fast._server.link.members import NOBODY, Members
 from pyraft_fast._server.process import forks, node_status, startup, usage
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
-from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.process.service import NodeService, WorkerPort
 from pyraft_fast._server.process.slow_handlers import SlowHandlerWatch
 from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._server.snapshots.backups import STUCK_SECONDS_MAX
@@ -72,8 +74,9 @@ class RemoteEngine(Protocol):
     """The node in another process of this server; see `relay`. Its methods are the engine's."""
 
     status: dict[str, Any]  # some of its INFO fields
+    lines: WorkerLines
 
-    def submit(self, words: Words, offset: int) -> Future: ...
+    def submit(self, words: Words, offset: int, blocks: bool) -> Future: ...
     def catch_up(self) -> Future: ...
     def read(self, name: str, function: Callable[[], object]) -> PendingRead: ...
     def cluster(self) -> int: ...
@@ -92,6 +95,7 @@ class Engine:
         self.configure(settings)
         self.remote: Callable[[], RemoteEngine | None] | None = None  # set while calls go elsewhere
         self.lock: Callable[[], int] | None = None  # set if the folder is already locked for us
+        self.worker_port: WorkerPort | None = None  # set if other workers may call
         self._spawn = spawn
         self._lock = threading.Lock()
         self._is_started = False
@@ -115,14 +119,14 @@ class Engine:
         self.port = settings.port
         self.where = Address(settings.bind_host, settings.port)  # an IP while it runs
 
-    def _elsewhere(self) -> RemoteEngine | None:
+    def elsewhere(self) -> RemoteEngine | None:
         """Where calls go, unless they go to this process."""
         remote = self.remote
         return None if remote is None or self.in_loop() else remote()
 
     def _reported(self) -> dict[str, Any] | None:
         """The node's INFO fields, if it is in another process."""
-        remote = None if self._loop is not None and self.running else self._elsewhere()
+        remote = None if self._loop is not None and self.running else self.elsewhere()
         return None if remote is None else remote.status
 
     # Status
@@ -175,7 +179,7 @@ class Engine:
 
     def cluster(self) -> int:
         """The id of the cluster that the change feed belongs to, or 0 if that is not known yet."""
-        remote = self._elsewhere()
+        remote = self.elsewhere()
         return self.members.cluster if remote is None else remote.cluster()
 
     @property
@@ -317,6 +321,9 @@ class Engine:
         self._service.stopped.add_serving_callback(lambda _: loop.call_soon(loop.stop))
         self._ended.clear()
         self._callbacks.start()
+        if self.worker_port is not None:
+            self._listeners.append(self.worker_port.listener.dup())
+            self._service.worker_port = self.worker_port._replace(listener=self._listeners[-1])
         loop.call_soon(self._service.start, client_listener, others)
         self._is_started = True
         name = f"pyraft-serving-{self.settings.nid}"
@@ -419,18 +426,19 @@ class Engine:
 
     # Commands of this process
 
-    def submit(self, words: Words, offset: int = 0) -> Future:
+    def submit(self, words: Words, offset: int = 0, blocks: bool = False) -> Future:
         """Run a command. The future gets its reply or its error.
 
         Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
+        With `blocks`, the calling thread is about to wait for the reply.
         """
         is_list = type(words) is list  # the other tests are slow
         if not is_list and (not isinstance(words, Iterable) or isinstance(words, (str, bytes))):
             future = Future(words, offset)
             future.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
             return future
-        if self.remote is not None and (remote := self._elsewhere()) is not None:
-            return remote.submit([*words], offset)
+        if self.remote is not None and (remote := self.elsewhere()) is not None:
+            return remote.submit([*words], offset, blocks)
         return self.submit_here(words, offset)
 
     def in_handler(self) -> bool:
@@ -449,7 +457,7 @@ class Engine:
                 return answer
         if level is None:
             return self.submit(words)
-        if direct is not None and not may_wait and self._elsewhere() is None:
+        if direct is not None and not may_wait and self.elsewhere() is None:
             return self.submit_here(words, 0, level)
         # Blocked commands and other processes know only the node's level.
         if parse_level(self.settings.reads).covers(level):
@@ -588,7 +596,7 @@ class Engine:
             with contextlib.suppress(RuntimeError):  # the loop has just closed
                 loop.call_soon_threadsafe(action, service)
                 return future
-        if self._elsewhere() is None:
+        if self.elsewhere() is None:
             future.set(TryAgain("the node is not running; nothing was done"))
         else:
             future.set(TryAgain("the node is in another process; use a RAFT command instead"))
@@ -600,7 +608,7 @@ class Engine:
 
     def catch_up(self) -> Future:
         """Completes when this node serves and has every acknowledged write, or with an error."""
-        remote = self._elsewhere()
+        remote = self.elsewhere()
         return self.catch_up_here() if remote is None else remote.catch_up()
 
     def catch_up_here(self) -> Future:
@@ -626,7 +634,7 @@ class Engine:
 
     def read(self, name: str, function: Callable[[], object]) -> PendingRead:
         """Run a function of this program as a read; see `machines._changes`."""
-        remote = self._elsewhere()
+        remote = self.elsewhere()
         return self.read_here(name, function) if remote is None else remote.read(name, function)
 
     def read_here(self, name: str, function: Callable[[], object]) -> PendingRead:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
@@ -26,6 +26,7 @@ from pyraft_fast._server.clients.subscriptions import close_all
 from pyraft_fast._server.clients.tracking import TrackingTable
 from pyraft_fast._server.clients.waiters import Waits
 from pyraft_fast._server.clients.watches import ClientWatches
+from pyraft_fast._server.clients.workers import WorkerConnection
 from pyraft_fast._server.cluster.roles import REMOVED
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.host import Host
@@ -42,6 +43,13 @@ from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertai
 from pyraft_fast.future import Future
 
 STATUS_SECONDS: Final = 1.0
+
+
+class WorkerPort(NamedTuple):
+    """Where the other workers of a web server connect, and the check of each connection."""
+
+    listener: socket.socket
+    admits: Callable[[socket.socket], bool]
 
 
 class NodeService:
@@ -98,6 +106,7 @@ class NodeService:
         self.all_stop = False  # the whole cluster is stopping
         self.writes_last = False  # a snapshot that the stop waits for, however long it takes
         self.ports: Ports | None = None
+        self.worker_port: WorkerPort | None = None
         self._stop: ShutdownSequence | None = None
 
     def start(self, listener: socket.socket, others: Sequence[socket.socket] = ()) -> None:
@@ -159,6 +168,12 @@ class NodeService:
         except ConfigError as error:  # a file has changed since the node began to start
             self.state.fail(str(error), 1)
         else:
+            if self.worker_port is not None:
+                listener, admits = self.worker_port
+                connect = partial(
+                    WorkerConnection, self.front, self.call, self.shard.settle, admits
+                )
+                self.ports.add(self.system.make_client_port(self.loop, listener, connect))
             self.state.started.set(True)
         self.refresh_status()
 

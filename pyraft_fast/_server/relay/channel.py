@@ -1,17 +1,15 @@
-"""The connection between the owner and a client: lists (see `values`), each after its length.
+"""The connection between the owner and a client: lists of plain data, each after its length.
 
 From a client:
 
     hello FILES TIME                  its `CodeStamp`; the node moves if that is newer code
-    submit ID PREFIX WORDS OFFSET     run a command; WORDS are packed, and PREFIX goes before them
     catch_up ID                       answer once the node has every acknowledged write
     sync ID                           the same for the client's copy of the machines
-    interest ID PAUSED ABANDONED      the caller has stopped waiting, or is back
     resign                            stop the node, and never take it over again
 
 From the owner:
 
-    answer ID KIND VALUE              see `answer_frame`
+    answer ID ERROR                   the request is done, unless there is an error line
     status INFO                        the node's role and members
     begin, items, history, loaded     a new copy of the machines; see `journal`
     updates CLOCK UPDATES             changes to that copy
@@ -26,15 +24,10 @@ import struct
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast._native._resp import encode
-from pyraft_fast._server.relay.values import pack, unpack
-from pyraft_fast.client._failures import OURS, failure_of
-from pyraft_fast.client._retrier import decode_reply
-from pyraft_fast.errors import CommandError, HandlerError, RaftException, ReplyError, text_of
-from pyraft_fast.protocol._failures import with_details
+from pyraft_fast._calling.answers import error_line
+from pyraft_fast._calling.objects import pack, unpack
 
 LENGTH: Final = struct.Struct("!Q")
-PLAIN, RESP, ERROR = range(3)  # kinds of answers
 
 
 def frame(*message: object) -> bytes:
@@ -43,27 +36,9 @@ def frame(*message: object) -> bytes:
     return LENGTH.pack(len(data)) + data
 
 
-def answer_frame(number: int, value: object) -> bytes:
-    """Encode an answer. What `pack` cannot take travels in RESP3, as it does to a client."""
-    if isinstance(value, BaseException) and not isinstance(value, RaftException):
-        value = HandlerError(f"{type(value).__name__}: {text_of(value)}")
-    value = with_details(value)
-    if isinstance(value, RaftException):
-        return frame("answer", number, ERROR, value.wire())
-    try:
-        return frame("answer", number, PLAIN, pack(value))
-    except RaftException:
-        return frame("answer", number, RESP, encode(value, 3))
-
-
-def read_answer(kind: int, data: Any) -> Any:
-    """Decode an answer. An error is returned, not raised."""
-    if kind == ERROR:
-        return failure_of(ReplyError(data), OURS, is_own_program=True)
-    try:
-        return decode_reply(data) if kind == RESP else unpack(data)
-    except RaftException as error:
-        return CommandError(f"the command ran, but its answer is lost: {error}")
+def answer_frame(number: int, outcome: object) -> bytes:
+    """Encode the outcome of a request, of which only an error matters."""
+    return frame("answer", number, error_line(outcome) if isinstance(outcome, Exception) else None)
 
 
 class Channel(asyncio.Protocol):

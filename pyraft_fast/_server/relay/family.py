@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
+import socket
 from pathlib import Path
 from typing import Final
 
-from pyraft_fast._platform import describe_process
+from pyraft_fast._platform import describe_process, peer_of
 
 RELOADER_VARIABLES: Final = ("WERKZEUG_RUN_MAIN", "RUN_MAIN")  # of Flask and of Django
 
@@ -21,6 +22,12 @@ def shares_namespace(pid: int) -> bool:
     with contextlib.suppress(OSError):  # it has ended, or /proc hides it
         return pid != 0 and _pid_count(pid) == _pid_count("self")
     return True
+
+
+def is_trusted(connection: socket.socket) -> bool:
+    """Whether the other end of a Unix socket runs as our user, and in our container."""
+    pid, uid = peer_of(connection)
+    return uid == os.geteuid() and shares_namespace(pid)
 
 
 def _pid_count(pid: int | str) -> int:

@@ -1,22 +1,21 @@
-"""A client's two ways to the node: through the owner, or directly once it has taken over.
+"""A client's two ways to the node's state: through the owner, or directly once it has taken over.
 
 Methods return errors instead of raising them. Relay loop only.
 """
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from itertools import count
 from typing import Any, TypeAlias
 
+from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._ipc.loop import soon, value_of
+from pyraft_fast._ipc.loop import value_of
 from pyraft_fast._server.process.engine import Engine
-from pyraft_fast._server.relay.channel import Channel, frame, read_answer
+from pyraft_fast._server.relay.channel import Channel, frame
 from pyraft_fast._server.relay.mirror import Mirror
-from pyraft_fast._server.relay.values import unpack
-from pyraft_fast.errors import TryAgain, Uncertain
+from pyraft_fast.errors import ReplyError, TryAgain
 from pyraft_fast.future import Future
 
 
@@ -27,10 +26,6 @@ class LocalLink:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-
-    def submit(self, prefix: Sequence[object], words: bytes, offset: int) -> Future:
-        """Run a command, whose words are `prefix` and then the packed `words`."""
-        return self._engine.submit_here([*prefix, *unpack(words)], offset)
 
     def catch_up(self) -> Future:
         """See `Engine.catch_up`."""
@@ -47,22 +42,6 @@ class LocalLink:
             pending.leave()
 
 
-class OwnerRequest(Future):
-    """The owner's answer. Any thread may pause or abandon it, and the owner is told."""
-
-    __slots__ = ("notify",)
-
-    notify: Callable[[], object]
-
-    def abandon(self) -> None:
-        """See `Future`."""
-        super().abandon()
-        self.notify()
-
-    def _pause_changed(self) -> None:
-        self.notify()
-
-
 class OwnerLink(Channel):
     """The connection to the owner. `closed` gets the fields of `ended`, or None."""
 
@@ -76,7 +55,7 @@ class OwnerLink(Channel):
         self.on_updates = mirror.update
         self._mirror = mirror
         self._numbers = count()
-        self._requests: dict[int, OwnerRequest] = {}
+        self._requests: dict[int, Future] = {}
         self._ended: tuple[int, str] | None = None
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -85,12 +64,11 @@ class OwnerLink(Channel):
         self._mirror.void()
         requests, self._requests = self._requests, {}
         for request in requests.values():
-            request.set(Uncertain("the process with the node ended before it answered"))
+            request.set(TryAgain("the process with the node ended before it answered"))
         self.closed.set(self._ended)
 
-    def on_answer(self, number: int, *answer: Any) -> None:
-        request = self._requests.pop(number)
-        request.set(read_answer(*answer))
+    def on_answer(self, number: int, line: str | None) -> None:
+        self._requests.pop(number).set(line and failure_of(ReplyError(line), OURS))
 
     def on_leaving(self, is_outdated: bool) -> None:
         self.is_leaving, self.is_outdated = True, is_outdated
@@ -98,24 +76,14 @@ class OwnerLink(Channel):
     def on_ended(self, status: int, reason: str) -> None:
         self._ended = status, reason
 
-    def _ask(self, name: str, *fields: object) -> Future:
-        request, number = OwnerRequest((name,)), next(self._numbers)
-        request.notify = lambda: soon(self.loop, self._notify, number)
+    def _ask(self, name: str) -> Future:
+        request, number = Future((name,)), next(self._numbers)
         if self.transport is None:
             request.set(TryAgain("the process with the node has ended; nothing was executed"))
         else:
-            self.send(frame(name, number, *fields))
+            self.send(frame(name, number))
             self._requests[number] = request
         return request
-
-    def _notify(self, number: int) -> None:
-        with contextlib.suppress(KeyError):  # it has been answered
-            request = self._requests[number]
-            self.send(frame("interest", number, request.is_paused, request.is_abandoned))
-
-    def submit(self, prefix: Sequence[object], words: bytes, offset: int) -> Future:
-        """See `LocalLink`."""
-        return self._ask("submit", prefix, words, offset)
 
     def catch_up(self) -> Future:
         """See `LocalLink`."""

@@ -1,23 +1,19 @@
-"""The owner's side: runs the commands of its clients as if they were the program's own."""
+"""The owner's side: tells its clients the node's state, and when the node leaves."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._ipc.loop import soon
-from pyraft_fast._platform import peer_of
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp
-from pyraft_fast._server.relay.family import shares_namespace
+from pyraft_fast._server.relay.family import is_trusted
 from pyraft_fast._server.relay.journal import Follower, Journal
 from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL
-from pyraft_fast._server.relay.values import unpack
-from pyraft_fast.errors import CommandError, HandlerError, RaftException
 from pyraft_fast.future import Future
 
 STATUS_SECONDS: Final = 0.2
@@ -90,7 +86,6 @@ class ClientChannel(Channel):
     def __init__(self, owner: Owner) -> None:
         super().__init__()
         self._owner = owner
-        self._calls: dict[int, ClientCall] = {}
         self._follower: Follower | None = None
         self._code = owner.code
 
@@ -101,8 +96,7 @@ class ClientChannel(Channel):
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
-        pid, uid = peer_of(transport.get_extra_info("socket"))
-        if uid != os.geteuid() or not shares_namespace(pid):
+        if not is_trusted(transport.get_extra_info("socket")):
             transport.abort()
             return
         transport.write(self._owner.greeting)
@@ -112,8 +106,6 @@ class ClientChannel(Channel):
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
         self._owner.clients.discard(self)
-        for call in self._calls.values():
-            call.abandon()
         if self._follower is not None:
             self._follower.close()
 
@@ -127,54 +119,15 @@ class ClientChannel(Channel):
             owner.leave()  # before this client's first call, which must not meet the old code
             owner.hand_over()
 
-    def on_submit(self, number: int, prefix: Sequence[object], words: bytes, offset: int) -> None:
-        try:
-            command = [*prefix, *unpack(words)]
-        except CommandError as error:
-            self.send(answer_frame(number, error))
-        else:
-            self._begin(number, self._owner.engine.submit_here(command, offset))
-
     def on_catch_up(self, number: int) -> None:
-        self._begin(number, self._owner.engine.catch_up_here())
+        def answer(done: Future) -> None:
+            soon(self.loop, self.send, answer_frame(number, done.value))
+
+        self._owner.engine.catch_up_here().add_done_callback(answer)
 
     def on_sync(self, number: int) -> None:
         self._follower = self._follower or Follower(self._owner.journal, self)
         self._follower.sync(number)
 
-    def on_interest(self, number: int, is_paused: bool, is_abandoned: bool) -> None:
-        call = self._calls.get(number)
-        if call is not None:
-            call.take_interest(is_paused, is_abandoned)
-
     def on_resign(self) -> None:
         self._owner.resign()
-
-    def _begin(self, number: int, future: Future) -> None:
-        future.add_done_callback(lambda _: soon(self.loop, self._answer, number, future))
-        self._calls[number] = ClientCall()
-        self._calls[number].depend_on(future)
-
-    def _answer(self, number: int, future: Future) -> None:
-        del self._calls[number]
-        value = future.value
-        if isinstance(value, RaftException) and not isinstance(value, HandlerError):
-            try:
-                future.get(0)
-            except RaftException as raised:  # only this one has the command's traceback
-                value = raised
-        self.send(answer_frame(number, value))
-
-
-class ClientCall(Future):
-    """Stands for a caller in a client. It passes on whether that caller is still waiting."""
-
-    __slots__ = ()
-
-    def take_interest(self, is_paused: bool, is_abandoned: bool) -> None:
-        """Do to the command what the client has done to its future."""
-        if is_abandoned:
-            self.abandon()
-        elif is_paused != self.is_paused:
-            self.is_paused = is_paused
-            self._pause_changed()

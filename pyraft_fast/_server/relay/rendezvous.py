@@ -6,29 +6,30 @@ runs the node can open it, and that user can read the node's files anyway.
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import os
 import socket
 import struct
-from typing import Final
+from typing import Any, Final
 
 from pyraft_fast._platform import peer_of, short_path
 from pyraft_fast._server.process.startup import CLIENT_BACKLOG
 from pyraft_fast._server.relay.channel import frame
 from pyraft_fast._server.relay.family import shares_namespace
 from pyraft_fast._storage.lock import ELSEWHERE
-from pyraft_fast._storage.names import socket_name
+from pyraft_fast._storage.names import calls_socket_name, socket_name
 from pyraft_fast.errors import StartError
 
 GREETING: Final = struct.Struct("!8sI")  # from the owner: the protocol, and `family.server_pid`
-PROTOCOL: Final = b"relay 2\n"
+PROTOCOL: Final = b"relay 3\n"
 GREETING_SECONDS: Final = 1.0
 
 
-def listen(folder: str, nid: str) -> socket.socket:
-    """Create the socket. The caller must hold the folder's lock. Raises OSError."""
-    remove(folder, nid)
-    with contextlib.ExitStack() as undo, short_path(folder, socket_name(nid)) as path:
+def listen(folder: str, name: str) -> socket.socket:
+    """Create one of the two sockets. The caller must hold the folder's lock. Raises OSError."""
+    remove(folder, name)
+    with contextlib.ExitStack() as undo, short_path(folder, name) as path:
         listener = undo.enter_context(socket.socket(socket.AF_UNIX))
         listener.bind(path)
         os.chmod(path, 0o600)  # nobody can connect before `listen`
@@ -37,10 +38,23 @@ def listen(folder: str, nid: str) -> socket.socket:
     return listener
 
 
-def remove(folder: str, nid: str) -> None:
-    """Delete the socket. The caller must hold the folder's lock."""
+def remove(folder: str, name: str) -> None:
+    """Delete a socket. The caller must hold the folder's lock."""
     with contextlib.suppress(OSError):
-        os.unlink(os.path.join(folder, socket_name(nid)))
+        os.unlink(os.path.join(folder, name))
+
+
+def connect_for_calls(folder: str, nid: str) -> socket.socket:
+    """Open a connection to the node's serving loop, which does not block. Raises OSError."""
+    connection: Any = _socket.socket(socket.AF_UNIX)  # gevent's sockets belong to one thread
+    try:
+        connection.setblocking(False)
+        with short_path(folder, calls_socket_name(nid)) as path:
+            connection.connect(path)
+    except OSError:
+        connection.close()
+        raise
+    return connection  # type: ignore[no-any-return]
 
 
 def dismiss(connection: socket.socket) -> None:

@@ -22,20 +22,23 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
+from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._ipc.loop import LoopThread
 from pyraft_fast._ipc.os_threads import wait_for_thread
 from pyraft_fast._platform import peer_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine, RemoteEngine
+from pyraft_fast._server.process.service import WorkerPort
 from pyraft_fast._server.relay import family, rendezvous
 from pyraft_fast._server.relay.channel import Channel, frame
 from pyraft_fast._server.relay.code_stamp import stamp_code
 from pyraft_fast._server.relay.journal import Journal
 from pyraft_fast._server.relay.links import LocalLink, OwnerLink
 from pyraft_fast._server.relay.owner import Owner
-from pyraft_fast._server.relay.proxy import Proxy
+from pyraft_fast._server.relay.remote import RemoteNode
 from pyraft_fast._storage.lock import LOCK_POLL_SECONDS, LOCK_SECONDS, lock_folder
+from pyraft_fast._storage.names import calls_socket_name, socket_name
 from pyraft_fast.errors import RaftException, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
@@ -67,11 +70,12 @@ class SharedNode:
     """
 
     def __init__(
-        self, node: SharingHost, serve: Callable[[], None],
+        self, node: SharingHost, sender: ProgramSender, serve: Callable[[], None],
         stop_serving: Callable[[Callable[[], None]], None], has_started: threading.Event,
     ) -> None:  # fmt: skip
         self._node = node
         self._engine = node.engine
+        self._sender = sender
         self._serve, self._stop_serving = serve, stop_serving
         self._code = stamp_code()
         self._folder = node.engine.settings.folder
@@ -90,7 +94,7 @@ class SharedNode:
         self._lock_fd = -1
         self._listener: socket.socket | None = None
         self._owner: Owner | None = None
-        self._proxy: Proxy | None = None
+        self._remote: RemoteNode | None = None
         self._link: OwnerLink | None = None
         self._local: LocalLink | None = None
         self._is_outdated = Future(("outdated",))  # False once we stop anyway
@@ -170,7 +174,9 @@ class SharedNode:
         node, engine = self._node, self._engine
         engine.lock = lambda: os.dup(self._lock_fd)
         try:
-            listener = self._listener = rendezvous.listen(self._folder, node.nid)
+            for_calls = rendezvous.listen(self._folder, calls_socket_name(node.nid))
+            engine.worker_port = WorkerPort(for_calls, family.is_trusted)
+            listener = self._listener = rendezvous.listen(self._folder, socket_name(node.nid))
         except OSError as error:
             node.log_warn(
                 f"cannot create a socket in {self._folder}, so only one worker can run: {error}"
@@ -199,7 +205,7 @@ class SharedNode:
         def hold_calls() -> None:
             if self._local is not None:
                 self._local.is_leaving = True
-            self._run(self._use_proxy().use, None)
+            self._run(self._use_remote().use, None)
 
         if not is_outdated.get(None):
             return
@@ -216,7 +222,11 @@ class SharedNode:
     def _disown(self, ended: tuple[int, str] | None) -> None:
         """Disconnect the clients and release the lock, after the node has stopped."""
         if self._listener is not None:
-            rendezvous.remove(self._folder, self._node.nid)
+            rendezvous.remove(self._folder, socket_name(self._node.nid))
+        if self._engine.worker_port is not None:
+            rendezvous.remove(self._folder, calls_socket_name(self._node.nid))
+            self._engine.worker_port.listener.close()
+            self._engine.worker_port = None
         if self._owner is not None:
             self._run(self._owner.close, ended)
         self._node.machines.feed.listener = self._engine.lock = None
@@ -243,49 +253,51 @@ class SharedNode:
 
     # As a client
 
-    def _use_proxy(self) -> Proxy:
-        def make() -> Proxy:
-            return Proxy(self._node, self._node.machines, asyncio.get_running_loop())
+    def _use_remote(self) -> RemoteNode:
+        def make() -> RemoteNode:
+            node = self._node
+            connect = partial(rendezvous.connect_for_calls, self._folder, node.nid)
+            return RemoteNode(node.store, node.machines, self._sender, connect)
 
-        proxy = self._proxy = self._proxy or self._run(make)
-        self._engine.remote = lambda: proxy
-        return proxy
+        remote = self._remote = self._remote or self._run(make)
+        self._engine.remote = lambda: remote
+        return remote
 
-    def _become_client(self, connection: socket.socket | None) -> Proxy:
+    def _become_client(self, connection: socket.socket | None) -> RemoteNode:
         self._node.machines.feed.listener = None
         self._node.machines.feed.has_ended = False
-        proxy = self._use_proxy()
-        self._start_standby(self._stand_by, proxy, connection)
-        return proxy
+        remote = self._use_remote()
+        self._start_standby(self._stand_by, remote, connection)
+        return remote
 
-    def _stand_by(self, proxy: Proxy, connection: socket.socket | None) -> None:
+    def _stand_by(self, remote: RemoteNode, connection: socket.socket | None) -> None:
         while connection is not None or not self._is_ending.is_set():
             if connection is not None:
-                self._follow(proxy, connection)
+                self._follow(remote, connection)
                 connection = None
                 self._is_ending.wait(PAUSE_SECONDS)
                 continue
             try:
                 connection = self._find()
             except (StartError, TimeoutError) as error:
-                proxy.trouble = str(error).partition(";")[0]
+                remote.lines.trouble = str(error).partition(";")[0]
                 self._is_ending.wait(LOCK_POLL_SECONDS)
                 continue
             if connection is None:
                 with self._joining:
                     if not self._is_ending.is_set():
-                        self._take_over(proxy)
+                        self._take_over(remote)
                 return
 
-    def _follow(self, proxy: Proxy, connection: socket.socket) -> None:
+    def _follow(self, remote: RemoteNode, connection: socket.socket) -> None:
         """Use this owner until it ends."""
 
         async def connect() -> OwnerLink:
-            link = self._link = OwnerLink(proxy.mirror, proxy.report)
+            link = self._link = OwnerLink(remote.mirror, remote.report)
             loop = asyncio.get_running_loop()
             await loop.connect_accepted_socket(lambda: link, connection)
             link.send(frame("hello", *self._code))
-            proxy.use(link)
+            remote.use(link)
             if self._is_ending.is_set():
                 self._disconnect()
             return link
@@ -297,7 +309,7 @@ class SharedNode:
         ended = link.closed.get()
         if link.is_outdated:
             self._defers_until = time.monotonic() + OUTDATED_SECONDS
-        self._run(proxy.use, None)
+        self._run(remote.use, None)
         if ended is not None:
             self._is_ending.set()
             status, reason = ended
@@ -306,7 +318,7 @@ class SharedNode:
             else:
                 self._node.shutdown()
 
-    def _take_over(self, proxy: Proxy) -> None:
+    def _take_over(self, remote: RemoteNode) -> None:
         node = self._node
         node.log_info(f"process {os.getpid()} takes over the node")
         self._own()
@@ -320,10 +332,10 @@ class SharedNode:
                 if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
                     return
         self._local = LocalLink(self._engine)
-        self._run(proxy.use, self._local, self._step_aside)
+        self._run(remote.use, self._local, self._step_aside)
 
     def _step_aside(self) -> None:
-        """Our own node is ready, so new calls need no proxy."""
+        """Our own node is ready, so new calls go to it directly."""
         if self._local is not None and not self._local.is_leaving:
             self._engine.remote = None
 
@@ -341,8 +353,8 @@ class SharedNode:
     def withdraw(self) -> None:
         """Stop being a client, and announce that the node stops if it runs here."""
         self.stop_takeover()
-        if self._proxy is not None:
-            self._run(self._proxy.close)
+        if self._remote is not None:
+            self._run(self._remote.close)
             self._run(self._disconnect)
         self._is_outdated.set(False)
         if self._standby is not None:
@@ -369,6 +381,10 @@ class SharedNode:
         channels: Sequence[Channel | None] = [self._link, *getattr(self._owner, "clients", ())]
         fds = [channel.fd for channel in channels if channel is not None]
         fds += [] if self._listener is None else [self._listener.fileno()]
+        fds += [] if self._remote is None else self._remote.lines.descriptors()
+        if self._engine.worker_port is not None:
+            self._engine.worker_port.listener.close()
+            self._engine.worker_port = None
         forks.release([fd for fd in fds if fd >= 0])
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
@@ -381,7 +397,7 @@ class SharedNode:
 
     def _join_as_child(self) -> RemoteEngine | None:
         with self._joining:
-            if self._proxy is None and not self._is_ending.is_set():
+            if self._remote is None and not self._is_ending.is_set():
                 self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
                 self._become_client(None).has_status.wait(rendezvous.GREETING_SECONDS)
-        return self._proxy
+        return self._remote

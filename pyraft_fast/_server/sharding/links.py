@@ -10,6 +10,8 @@ import asyncio
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._calling.async_line import AsyncLine
+from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.words import raw
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._limits import MIB
@@ -18,8 +20,6 @@ from pyraft_fast._server.sharding.codec import decode, encode
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.state import FIRST, Claim
 from pyraft_fast._server.sharding.trust import Trust
-from pyraft_fast.client._coroutines import AsyncLine
-from pyraft_fast.client._failures import OURS, failure_of
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,

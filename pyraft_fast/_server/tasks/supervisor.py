@@ -17,6 +17,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
+from pyraft_fast._calling.methods import Calls
 from pyraft_fast._ipc.loop import run_until_stopped
 from pyraft_fast._ipc.os_threads import start_apart, wait_for_thread
 from pyraft_fast._loggers import get_logger
@@ -32,7 +33,6 @@ from pyraft_fast._server.tasks.runs import (
 )
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
-from pyraft_fast.machines._calls import Calls
 from pyraft_fast.machines._values.answer import Answer
 
 logger = get_logger(__name__)

@@ -33,10 +33,10 @@ from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._state.views import SPARE
-from pyraft_fast.protocol.replies import Boolean, as_data
+from pyraft_fast.protocol._plain import pack_plain, unpack_plain
+from pyraft_fast.protocol.replies import as_data
 
 ANSWER, SAME, ERROR, WAIT = range(4)  # kinds of results; SAME answers without a change
-TUPLE, LONG_INT, BOOLEAN = range(3)  # msgpack extensions in answers
 CLEARED_ITEMS_MIN: Final = 32
 
 
@@ -287,34 +287,8 @@ def _pack_answer(answer: Any) -> Any:
         return answer
     if type(answer) is str and answer.isascii():
         return _pack_any(answer)
-    return msgpack.packb(
-        answer, default=_extension, strict_types=True, unicode_errors="surrogatepass"
-    )
-
-
-def _extension(value: Any) -> Any:
-    kind: Any
-    if isinstance(value, tuple):
-        return msgpack.ExtType(TUPLE, _pack_answer(list(value)))
-    if type(value) is Boolean:
-        return msgpack.ExtType(BOOLEAN, bytes([value]))
-    if type(value) is int:
-        return msgpack.ExtType(LONG_INT, hex(value).encode())
-    for kind in (str, int, float, bytes, list, dict):
-        if isinstance(value, kind):
-            return kind(value)
-    raise TypeError(f"a {type(value).__name__} cannot be an answer")
+    return pack_plain(answer)
 
 
 def _unpack_answer(packed: Any) -> Any:
-    if type(packed) is not bytes:
-        return packed
-    return msgpack.unpackb(
-        packed, ext_hook=_from_extension, strict_map_key=False, unicode_errors="surrogatepass"
-    )
-
-
-def _from_extension(code: int, data: bytes) -> Any:
-    if code == BOOLEAN:
-        return Boolean(data[0])
-    return tuple(_unpack_answer(data)) if code == TUPLE else int(data, 16)
+    return unpack_plain(packed) if type(packed) is bytes else packed

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from base64 import b64decode, b64encode
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any
@@ -37,7 +38,7 @@ class Raised(msgspec.Struct, array_like=True):
     is_wrapped: bool  # in a HandlerError
     is_shown: bool  # clients get the details
     details: bytes
-    objects: dict[str, tuple[str, str, bytes]]  # other attributes: module, class and value
+    objects: dict[str, tuple[str, str, bytes]]  # for release 0.6: module, class and value
 
 
 def _bytes(text: str) -> bytes:
@@ -52,17 +53,23 @@ def pack_error(error: RaftException) -> bytes:
     """Encode the error that a caller is to get."""
     cause = error.__cause__ if type(error) is HandlerError else None
     raised = error if cause is None else cause  # a program's exception may have no truth value
-    line, message, details, objects = "ERR (no text)", "(no text)", b"", {}
+    line, message, details, objects, shown = "ERR (no text)", "(no text)", b"", {}, ""
     with contextlib.suppress(Exception, SystemExit):  # the program's class may do anything
         line, message = error.wire(), str(error)
-        details = msgspec.json.encode(describe(line.encode(errors="replace").decode(), raised))
+        shown = details_of(error, pack_object)
+        details = shown.removeprefix(f"{CODE} ").encode()
+        if not shown:  # it is one of ours, or too large for a client
+            reply = line.encode(errors="replace").decode()
+            details = msgspec.json.encode(describe(reply, raised, pack_object))
     for name, value in vars(raised).items():
         kind: Any = type(value)
         with contextlib.suppress(Exception):
             data = b"" if kind.__module__ == "builtins" else _form_of(kind).keep(value)
             if 0 < len(data) <= VALUE_BYTES_MAX:
                 objects[name] = kind.__module__, kind.__qualname__, data
-    flags = isinstance(error, SURELY_NOT), raised is not error, bool(details_of(error))
+    if cause is not None:  # a write that comes again finds them here, as on the other nodes
+        vars(error)["_details"] = shown
+    flags = isinstance(error, SURELY_NOT), raised is not error, bool(shown)
     return msgspec.msgpack.encode(Raised(_bytes(line), _bytes(message), *flags, details, objects))
 
 
@@ -76,7 +83,7 @@ def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
     )
     error: Any = TryAgain(message) if sent.is_retryable else ReplyError(line)
     with contextlib.suppress(Exception):  # a failure on one node only would make the nodes differ
-        read = read_details(ReplyError(details))[1] if is_awaited else None
+        read = read_details(ReplyError(details), unpack_object)[1] if is_awaited else None
         raised = read and _rebuild(read, sent)
         if read and sent.is_wrapped:
             error = HandlerError(message)
@@ -123,6 +130,21 @@ def _with_text(error: RaftException, line: str, message: str) -> Any:
     vars(copy).update(vars(error))
     BaseException.__setattr__(copy, "__cause__", error.__cause__)
     return copy
+
+
+def pack_object(value: Any) -> list[str]:
+    """An `ObjectCodec` for any value that a machine could return."""
+    kind: Any = type(value)
+    return [kind.__module__, kind.__qualname__, b64encode(_form_of(kind).keep(value)).decode()]
+
+
+def unpack_object(packed: list[str], script: str = "") -> Any:
+    """The reverse. `script` is the module that may stand in for the sender's `__main__`."""
+    module, qualname, data = packed
+    kind = imported_class(module, qualname) or imported_class(script, qualname)
+    if kind is None:
+        raise LookupError(qualname)
+    return _form_of(kind).fetch(b64decode(data))
 
 
 @lru_cache(maxsize=256)

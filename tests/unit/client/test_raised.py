@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Node, errors
+from pyraft_fast._calling.failures import OURS, failure_of, failures_with
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast.client import Client
-from pyraft_fast.client._failures import OURS, failure_of, failures_with
 from pyraft_fast.client._rules import DETAILS
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import CommandError, HandlerError, ReplyError, Unavailable

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pyraft_fast._calling import operation as rules
+from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import Parser
-from pyraft_fast.client import _rules as rules
-from pyraft_fast.client._rules import READ, ClusterState, CommandKind, Operation
+from pyraft_fast.client._rules import ClusterOperation, ClusterState
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,
@@ -21,7 +21,7 @@ from pyraft_fast.errors import (
     TryAgain,
     Uncertain,
 )
-from tests.support.sources import imports
+from tests.support.sources import PACKAGE, imports
 
 ONE, TWO, THREE = (Address("127.0.0.1", 5000 + 10 * at) for at in (1, 2, 3))
 WRITE = CommandKind(is_write=True)
@@ -43,9 +43,16 @@ def words(frame: bytes) -> list[str]:
     return found
 
 
+def took(operation: ClusterOperation, reply: ReplyError, member: Address, now: float) -> float:
+    """The pause after an error reply."""
+    operation.member = member
+    return operation.pause_after(operation.read(reply), now)
+
+
 def test_the_rules_know_no_io_and_no_clock() -> None:
-    for module in ("rules", "failures", "typed"):
-        path = Path(rules.__file__).with_name(f"_{module}.py")
+    modules = "_calling/operation _calling/sessions _calling/failures client/_rules client/_typed"
+    for module in modules.split():
+        path = PACKAGE / f"{module}.py"
         found = {name.partition(".")[0] for name, _ in imports(path)}
         assert found.isdisjoint({"asyncio", "os", "select", "socket", "threading", "time"})
 
@@ -64,36 +71,39 @@ def test_a_client_learns_the_others_and_goes_around() -> None:
 
 def test_a_write_keeps_its_number_and_its_time() -> None:
     cluster = greeted()
-    operation = Operation(cluster, ("INCR", "n"), WRITE, 110.0, 20.0)
+    operation = ClusterOperation(cluster, ("INCR", "n"), WRITE, 110.0, 20.0)
     frame = words(operation.frame(110.0))
     assert frame[0] == "RAFT.ONCE" and frame[4:] == ["INCR", "n"]
     assert int(frame[3]) - (7_000_000 + 10_000 + 15_000) in range(3), "three quarters of its time"
-    assert operation.lost(OSError(), ONE, 112.0) == 0
+    assert operation.pause_after(OSError(), 112.0, is_lost=True) == 0
     assert words(operation.frame(112.0)) == frame
-    assert operation.took(1, TWO, 112.5) is None and operation.answer == 1
+    assert operation.read(1) == 1
     operation.end()
-    after = words(Operation(cluster, ("INCR", "n"), WRITE, 113.0, 20.0).frame(113.0))
+    after = words(ClusterOperation(cluster, ("INCR", "n"), WRITE, 113.0, 20.0).frame(113.0))
     assert after[1] == frame[1] and int(after[2]) == int(frame[2]) + 1
-    beside = words(Operation(cluster, ("INCR", "n"), WRITE, 113.0, 20.0).frame(113.0))
+    beside = words(ClusterOperation(cluster, ("INCR", "n"), WRITE, 113.0, 20.0).frame(113.0))
     assert beside[1] != frame[1] and beside[2] == "1"
-    assert words(Operation(cluster, ("GET", "n"), READ, 113.0, 20.0).frame(113.0)) == ["GET", "n"]
+    assert words(ClusterOperation(cluster, ("GET", "n"), READ, 113.0, 20.0).frame(113.0)) == [
+        "GET",
+        "n",
+    ]
 
 
 def test_a_blocked_call_gets_a_new_deadline_and_keeps_its_number() -> None:
-    operation = Operation(greeted(), ("BLPOP", "q", 0), WAITS, 100.0, 20.0)
+    operation = ClusterOperation(greeted(), ("BLPOP", "q", 0), WAITS, 100.0, 20.0)
     first = words(operation.frame(100.0))
     operation.goes_on(500.0)
-    operation.lost(OSError(), ONE, 501.0)
+    operation.pause_after(OSError(), 501.0, is_lost=True)
     again = words(operation.frame(501.0))
     assert (again[1], again[2]) == (first[1], first[2]) and int(again[3]) - int(first[3]) > 390_000
-    assert operation.took(ReplyError("TOOLATE by a day"), TWO, 502.0) == 0
+    assert took(operation, ReplyError("TOOLATE by a day"), TWO, 502.0) == 0
 
 
 def test_pauses_grow_when_all_members_have_failed() -> None:
     cluster = greeted()
-    operation = Operation(cluster, ("INCR", "n"), WRITE, 0.0, 1e9)
+    operation = ClusterOperation(cluster, ("INCR", "n"), WRITE, 0.0, 1e9)
     down = ReplyError("CLUSTERDOWN no leader")
-    pauses = [operation.took(down, cluster.current, 0.0) or 0.0 for _ in range(20)]
+    pauses = [took(operation, down, cluster.current, 0.0) or 0.0 for _ in range(20)]
     assert pauses[:2] == [0, 0]
     for at, pause in enumerate(pauses[2:]):
         longest = min(rules.PAUSE_SECONDS_MAX, rules.PAUSE_SECONDS * 2**at)
@@ -114,15 +124,15 @@ def test_pauses_grow_when_all_members_have_failed() -> None:
 def test_the_error_at_the_deadline_follows_from_the_failures_before_it(
     kind: CommandKind, failures: list[Any], wanted: type[Exception], text: str
 ) -> None:
-    operation = Operation(greeted(), ("INCR", "n"), kind, 0.0, 10.0)
+    operation = ClusterOperation(greeted(), ("INCR", "n"), kind, 0.0, 10.0)
     *first, last = failures
     for failure in first:
-        operation.took(ReplyError(failure), ONE, 1.0)
+        took(operation, ReplyError(failure), ONE, 1.0)
     with pytest.raises(wanted, match=text) as caught:
         if isinstance(last, str):
-            operation.took(ReplyError(last), ONE, 10.0)
+            took(operation, ReplyError(last), ONE, 10.0)
         else:
-            operation.refused(last, ONE, 10.0)
+            operation.pause_after(last, 10.0)
     assert type(caught.value) is wanted
 
 
@@ -133,9 +143,9 @@ def test_an_error_that_no_retry_can_fix_is_raised_at_once() -> None:
         "FORGOTTEN x": Forgotten,
         "MINE x": ReplyError,
     }.items():
-        operation = Operation(greeted(), ("INCR", "n"), WRITE, 0.0, 10.0)
+        operation = ClusterOperation(greeted(), ("INCR", "n"), WRITE, 0.0, 10.0)
         with pytest.raises(wanted):
-            operation.took(ReplyError(text), ONE, 1.0)
+            took(operation, ReplyError(text), ONE, 1.0)
 
 
 def test_nodes_that_are_too_old_are_left() -> None:
@@ -160,34 +170,38 @@ def test_the_most_precise_clock_sample_counts_until_another_contradicts_it() -> 
              (90_000, 10.0, 12.0, 90_000)]  # fmt: skip
     for clock_ms, sent, received, wanted_ms in looks:
         cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK"], sent, received)
-        assert cluster.clock_ms(sent) == wanted_ms + 1
+        assert cluster.clock.time_ms(sent) == wanted_ms + 1
     cluster.greeted([{}, "OK", 93_500, "OK", SLOTS, "OK", "OK"], 13.0, 14.0)
-    assert cluster.clock_ms(13.0) == 93_501, "it took less time"
+    assert cluster.clock.time_ms(13.0) == 93_501, "it took less time"
     cluster.greeted([{}, "OK", 96_000, "OK", SLOTS, "OK", "OK"], 15.0, 17.0)
-    assert cluster.clock_ms(15.0) == 95_501, "what is known fits, and is better"
+    assert cluster.clock.time_ms(15.0) == 95_501, "what is known fits, and is better"
 
 
 def test_a_farewell_names_all_sessions() -> None:
     cluster = greeted()
-    operations = [Operation(cluster, ("INCR", "n"), WRITE, 100.0, 20.0) for _ in range(1001)]
+    operations = [ClusterOperation(cluster, ("INCR", "n"), WRITE, 100.0, 20.0) for _ in range(1001)]
     names = {words(operation.frame(100.0))[1] for operation in operations}
     for operation in operations:
         operation.end()
-    ends = [words(frame) for frame in cluster.farewell()]
+    ends = [words(frame) for _, frame in cluster.farewells()]
     assert [end[0] for end in ends] == ["RAFT.END"] * 2
     assert {name for end in ends for name in end[2:]} == names and len(names) == 1001
-    assert cluster.farewell() == []
+    assert cluster.farewells() == []
 
 
-def test_a_call_names_its_version() -> None:
-    cluster, kind = greeted(), CommandKind(is_write=True, pinned="prices.add@2")
-    operation = Operation(cluster, ["prices.add", "950"], kind, 100.0, 30)
-    *_, name, _ = words(operation.frame(100.0))
-    assert name == "prices.add@2"
+def test_a_write_that_is_too_late_only_by_a_wrong_clock_gets_a_new_deadline() -> None:
+    cluster = greeted()
+    operation = ClusterOperation(cluster, ("INCR", "n"), WRITE, 100.0, 20.0)
+    first = words(operation.frame(100.0))
+    assert took(operation, ReplyError("TOOLATE by an hour"), ONE, 101.0) == 0
+    assert not cluster.may_reuse(cluster.current), "a new connection samples the clock"
+    cluster.greeted([{}, "OK", 10_601_000, "OK", SLOTS, "OK", "OK"], 101.0, 101.0)
+    again = words(operation.frame(101.0))
+    assert again[:3] == first[:3] and int(again[3]) - int(first[3]) == 3_600_000
 
 
 def test_a_write_whose_time_is_up_says_what_its_attempts_got() -> None:
-    operation = Operation(greeted(), ["set", "k", "v"], WRITE, 100.0, 10.0)
-    operation.took(ReplyError("TRYAGAIN shop has version 1"), ONE, 101.0)
+    operation = ClusterOperation(greeted(), ["set", "k", "v"], WRITE, 100.0, 10.0)
+    took(operation, ReplyError("TRYAGAIN shop has version 1"), ONE, 101.0)
     with pytest.raises(TooLate, match="the attempt before it got: shop has version 1"):
-        operation.took(ReplyError("TOOLATE by 3 ms"), TWO, 109.0)
+        took(operation, ReplyError("TOOLATE by 3 ms"), TWO, 109.0)

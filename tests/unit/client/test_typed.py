@@ -1,4 +1,4 @@
-"""Machine calls are encoded as words, and their replies decoded as values, without any loss."""
+"""A node of release 0.6 gets a client's calls as text. What would arrive changed is refused."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 import pytest
 
 from pyraft_fast import Machine, RaftNode, write
+from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._native._resp import Parser, ReplyParser, encode, encode_command
-from pyraft_fast.client._typed import asking
+from pyraft_fast.client._typed import asking, written
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
-from pyraft_fast.machines._calls import Waiting
 from tests.unit.legacy.log_runner import Bench
 
 
@@ -56,6 +56,10 @@ class Files(Machine):
         return pair[0]
 
     @write
+    def flag(self, value: bool | int | str, note: Any = "") -> str:
+        return repr((value, note))
+
+    @write
     def many(self, *pairs: tuple[str, int]) -> dict[str, int]:
         return dict(pairs)
 
@@ -67,7 +71,7 @@ def files(tmp_path: Any) -> Iterator[Any]:
     def send(words: list[Any], kind: Any) -> Future:
         assert kind.is_write
         parser, replies = Parser(), ReplyParser(text=True)
-        parser.feed(encode_command(words))
+        parser.feed(encode_command(written(kind.method, words)))
         replies.feed(encode(bench(*parser.take()[0]), 3))
         answer = Future(words)
         answer.set(replies.take()[0])
@@ -96,5 +100,12 @@ def test_bytes_under_any_are_refused(files: Any) -> None:
 def test_none_is_sent_where_it_can_be_told_from_a_text(files: Any) -> None:
     assert files.few(None) == [None, None, False] == files.few(None, None)
     assert files.few(1, "null", True) == [1, "null", True]
-    with pytest.raises(CommandError, match="None cannot be sent in place of a string"):
+    with pytest.raises(CommandError, match="name would arrive as a string"):
         files.few(1, is_new=True)
+
+
+def test_no_other_value_arrives_as_a_string(files: Any) -> None:
+    assert files.flag("5", "a") == "('5', 'a')"
+    for arguments in ([False], [5], ["a", {"a": 1}], ["a", 2.5], ["a", b"a"]):
+        with pytest.raises(CommandError, match="would arrive as a string"):
+            files.flag(*arguments)

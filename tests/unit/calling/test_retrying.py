@@ -18,8 +18,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Future, Machine, Node, read, write
-from pyraft_fast.client import _retrier as retrier
-from pyraft_fast.client import _timers as timers
+from pyraft_fast._calling import pending, timers
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,
@@ -74,17 +73,17 @@ def cluster() -> Iterator[Cluster]:
 
 def change_writes(node: Node, change: Callable[[Future], Any]) -> None:
     """Replace the answers to writes, once they have taken effect."""
-    submit = node.engine.submit
+    submit = node.engine.submit_here
 
-    def changed(words: Any, offset: int = 0) -> Future:
-        answer = submit(words, offset)
+    def changed(words: Any, *options: Any) -> Future:
+        answer = submit(words, *options)
         if words[0] != "RAFT.ONCE":
             return answer
         other = Future(words)
         other.follow(answer, lambda _: change(answer))
         return other
 
-    node.engine.submit = changed  # type: ignore[method-assign]
+    node.engine.submit_here = changed  # type: ignore[method-assign]
 
 
 def lose_answers(node: Node, count: int) -> None:
@@ -99,15 +98,18 @@ def test_a_write_whose_answers_are_lost_takes_effect_once(cluster: Cluster) -> N
 
 
 def test_a_command_that_the_owner_of_the_node_lacks_is_tried_again(cluster: Cluster) -> None:
-    submit, errors = cluster.node.engine.submit, [CommandError("unknown command 'counter.up@1'")]
+    submit, errors = (
+        cluster.node.engine.submit_here,
+        [CommandError("unknown command 'counter.up@1'")],
+    )
 
-    def refusing(words: Any, offset: int = 0) -> Future:
+    def refusing(words: Any, *options: Any) -> Future:
         if not (errors and words[0] == "RAFT.ONCE"):
-            return submit(words, offset)
+            return submit(words, *options)
         (answer := Future(words)).set(errors.pop())
         return answer
 
-    cluster.node.engine.submit = refusing
+    cluster.node.engine.submit_here = refusing
     assert cluster.node.retrying().sync[Counter].up() == 1 and not errors
 
 
@@ -176,12 +178,12 @@ def test_a_cancelled_call_is_not_tried_again_and_takes_nothing(cluster: Cluster)
 def test_a_wrong_measurement_of_the_clock_is_repeated(cluster: Cluster) -> None:
     counter = cluster.node.retrying().sync[Counter]
     counter.up()
-    cluster.node._retrier.cluster._ahead_ms -= 3_600_000  # as after a local read on an idle node
+    cluster.node._sender.cluster_clock._ahead_ms -= 3_600_000  # as after a local read when idle
     assert counter.up() == 2
 
 
 def test_writes_share_a_bounded_number_of_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(retrier, "UNDER_WAY_MAX", 3)
+    monkeypatch.setattr(pending, "UNDER_WAY_MAX", 3)
     with Cluster(Counter) as cluster:
         with cluster.cut(2, 3):
             calls = [cluster.node.retrying()[Counter].up() for _ in range(10)]
@@ -219,20 +221,13 @@ def test_a_real_node_retries_and_keeps_the_limit_behind_a_slow_handler(tmp_path:
         counter.up().get(30)
 
 
-def test_timers_fire_in_order_and_drop_the_cancelled(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(timers, "SWEEP_LEAST", 8)
+def test_timers_fire_in_order() -> None:
     clock, fired, done = timers.Timers(), [], threading.Event()
     with clock._changed:  # so that none fires before all are set
-        clock.call_later(3600, done.set)
-        for _ in range(100):
-            clock.call_later(7200, done.set).cancel()
-        assert len(clock._heap) <= 8
         clock.call_later(0.002, done.set)
         clock.call_later(-1, lambda: fired.append(2))
         clock.call_later(-100, lambda: fired.append(1))
     assert done.wait(30) and fired == [1, 2]
-    for timer in [*clock._heap]:
-        timer.cancel()
 
 
 @pytest.mark.long

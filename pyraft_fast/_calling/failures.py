@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Any, Final
 
 from pyraft_fast import errors
@@ -17,6 +18,7 @@ from pyraft_fast.errors import (
     add_origin,
     blend,
 )
+from pyraft_fast.machines._execution.raised import unpack_object
 from pyraft_fast.protocol._failures import Details, imported_class, read_details, subclasses_of
 from pyraft_fast.protocol._failures import RemoteTraceback as RemoteTraceback
 
@@ -71,7 +73,7 @@ def failure_of(
     another worker of the node's program, which must get what the node's own worker would.
     """
     failed_as = HandlerError if is_own_program else HandlerFailed
-    reply, details = read_details(reply)
+    reply, details = read_details(reply, partial(unpack_object, script=module))
     message = str(reply)[len(reply.code) + 1 :]
     kind: Any = known.get(reply.code) or _find_class(reply.code, module)
     kinds = [] if details is None else _classes(details.classes, known, module)

@@ -6,21 +6,15 @@ import heapq
 import threading
 import time
 from collections.abc import Callable
+from itertools import count
 from typing import Final, Protocol
 
+from pyraft_fast._ipc.os_threads import start_thread
 from pyraft_fast._loggers import get_logger
 
 logger = get_logger(__name__)
 
 IDLE_SECONDS: Final = 1.0  # the thread ends once it has had no timer for this long
-SWEEP_LEAST: Final = 1024  # with fewer timers, cancelled ones are left until they are due
-
-
-class Handle(Protocol):
-    """A scheduled call."""
-
-    def cancel(self) -> None:
-        """Prevent the call."""
 
 
 class LoopClock(Protocol):
@@ -29,22 +23,8 @@ class LoopClock(Protocol):
     def time(self) -> float:
         """Seconds on a monotonic clock."""
 
-    def call_later(self, delay: float, function: Callable[[], object], /) -> Handle:
+    def call_later(self, delay: float, function: Callable[[], object], /) -> object:
         """Call a function after `delay` seconds."""
-
-
-class _Timer:
-    __slots__ = ("at", "function")
-
-    def __init__(self, at: float, function: Callable[[], object]) -> None:
-        self.at = at
-        self.function: Callable[[], object] | None = function
-
-    def __lt__(self, other: _Timer) -> bool:
-        return self.at < other.at
-
-    def cancel(self) -> None:
-        self.function = None
 
 
 class Timers:
@@ -57,24 +37,20 @@ class Timers:
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
-        self._heap: list[_Timer] = []
-        self._sweep_at = SWEEP_LEAST
+        self._heap: list[tuple[float, int, Callable[[], object]]] = []
+        self._serials = count()
         self._is_running = False
 
-    def call_later(self, delay: float, function: Callable[[], object], /) -> Handle:
+    def call_later(self, delay: float, function: Callable[[], object], /) -> None:
         """See `LoopClock`."""
-        timer = _Timer(self.time() + delay, function)
+        timer = self.time() + delay, next(self._serials), function
         with self._changed:
-            if len(self._heap) >= self._sweep_at:
-                self._heap = sorted(timer for timer in self._heap if timer.function is not None)
-                self._sweep_at = max(SWEEP_LEAST, 2 * len(self._heap))
             heapq.heappush(self._heap, timer)
             if not self._is_running:
-                threading.Thread(target=self._run, name="pyraft-timers", daemon=True).start()
+                start_thread(self._run, "pyraft-timers")
                 self._is_running = True
-            elif self._heap[0] is timer and delay < IDLE_SECONDS:  # it wakes that often anyway
+            elif self._heap[0] is timer:
                 self._changed.notify()
-        return timer
 
     def _run(self) -> None:
         while (function := self._next()) is not None:
@@ -92,10 +68,7 @@ class Timers:
                 if not self._heap:
                     self._is_running = False
                     return None
-                function, left = self._heap[0].function, self._heap[0].at - self.time()
-                if function is not None and left > 0:
-                    self._changed.wait(min(left, IDLE_SECONDS))
-                    continue
-                heapq.heappop(self._heap)
-                if function is not None:
-                    return function
+                left = self._heap[0][0] - self.time()
+                if left <= 0:
+                    return heapq.heappop(self._heap)[2]
+                self._changed.wait(left)

@@ -24,7 +24,7 @@ from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
 from pyraft_fast.machines._versions.release import classes_of
 
 M = TypeVar("M", bound=Machine)
-Ask = Callable[[list[Any]], Future]  # sends the words of a command
+Ask = Callable[[list[Any]], Future]  # sends the words of a command, and may change them
 
 
 class Calls:
@@ -99,13 +99,16 @@ class Waiting:
 
 
 class MachineCalls:
-    """A node's machines: `calls[Orders]` for coroutines, and `calls.sync[Orders]` for threads."""
+    """A node's machines: `calls[Orders]` for coroutines, and `calls.sync[Orders]` for threads.
 
-    def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
+    `ask` also takes `blocks=True`, which says that the thread is about to wait for the answer.
+    """
+
+    def __init__(self, find: Callable[[type[Any]], object], ask: Callable[..., Future]) -> None:
         self._find = find  # raises if there is no such machine
         self._ask = ask
         self._made: dict[type[Machine], Any] = {}
-        self.sync = Waiting(find, ask)
+        self.sync = Waiting(find, partial(ask, blocks=True))
 
     def __getitem__(self, kind: type[M]) -> type[M]:
         self._find(kind)

@@ -1,0 +1,151 @@
+"""A connection to a node's client port, for an event loop. Commands are pipelined over it."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections import deque
+from collections.abc import Awaitable
+from typing import Any, Protocol, TypeVar
+
+from pyraft_fast._config.address import Address
+from pyraft_fast._native._resp import ReplyParser
+from pyraft_fast.errors import ProtocolError
+
+T = TypeVar("T")
+
+
+class Receiver(Protocol):
+    """Gets the reply to one command, as a future of asyncio does."""
+
+    def done(self) -> bool: ...
+    def set_result(self, reply: Any, /) -> None: ...
+    def set_exception(self, error: OSError, /) -> None: ...
+    def exception(self) -> object: ...
+
+
+async def within(seconds: float, work: Awaitable[T], otherwise: str) -> T:
+    """Await something with a time limit. Raises TimeoutError."""
+    try:
+        return await asyncio.wait_for(work, seconds)
+    except asyncio.TimeoutError:  # a separate class before Python 3.11
+        raise TimeoutError(f"{otherwise} within {seconds:.3g} s") from None
+
+
+class AsyncLine(asyncio.BufferedProtocol):
+    """One connection. When it closes, all pending replies fail with an OSError."""
+
+    def __init__(self, member: Address, silence: float) -> None:
+        self.member = member
+        self.is_open = True
+        self.is_packed = False  # see `expect_packed`
+        self._silence = silence  # seconds to wait for a pending reply; 0 means forever
+        self._parser = ReplyParser(text=True)
+        self._waiting: deque[Receiver] = deque()
+        self._last_contact = 0.0  # when data last arrived, or when waiting began
+        self._is_last = False  # close after the last pending reply
+        self._timer: asyncio.TimerHandle | None = None
+        self._out: list[bytes] = []  # written at the end of this loop iteration
+        self._loop = asyncio.get_running_loop()
+        self._transport: Any = None
+
+    @classmethod
+    async def open(
+        cls,
+        member: Address,
+        silence: float,
+        seconds: float,
+        context: ssl.SSLContext | None = None,
+    ) -> AsyncLine:
+        """Connect. Raises OSError."""
+        loop = asyncio.get_running_loop()
+        connecting = loop.create_connection(lambda: cls(member, silence), *member, ssl=context)
+        _, line = await within(seconds, connecting, "no connection")
+        return line
+
+    def expect_packed(self) -> None:
+        """From now on, the connection carries packed calls, whose replies are bytes."""
+        self.is_packed, self._parser = True, ReplyParser(text=False)
+
+    def ask(self, data: bytes, count: int = 1) -> list[asyncio.Future[Any]]:
+        """Send commands; their answers come in order. Raises OSError."""
+        answers = [self._loop.create_future() for _ in range(count)]
+        self.send(data, *answers)
+        return answers
+
+    def send(self, data: bytes, *answers: Receiver) -> None:
+        """Send a command for each receiver. Raises OSError."""
+        if not self.is_open:
+            raise ConnectionResetError("the connection is closed")
+        if not self._waiting:
+            self._last_contact = self._loop.time()
+            if self._timer is None and self._silence:
+                self._timer = self._loop.call_later(self._silence, self._check_silence)
+        self._waiting += answers
+        if not self._out:
+            self._loop.call_soon(self._write)
+        self._out.append(data)
+
+    def _write(self) -> None:
+        data, self._out = b"".join(self._out), []
+        if self.is_open:
+            self._transport.write(data)
+
+    def _check_silence(self) -> None:
+        """Close the connection if a reply is overdue."""
+        self._timer = None
+        if not self._waiting:
+            return
+        left = self._last_contact + self._silence - self._loop.time()
+        if left <= 0:
+            self.close(f"no answer within {self._silence:g} s")
+        else:
+            self._timer = self._loop.call_later(left, self._check_silence)
+
+    def finish(self) -> None:
+        """Close the connection once all pending replies have arrived."""
+        self._is_last = True
+        if not self._waiting:
+            self.close()
+
+    def close(self, why: str = "the connection was closed by the client") -> None:
+        """Close the connection now and fail all pending replies."""
+        self.is_open = False
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self._transport is not None:
+            self._transport.abort()
+        while self._waiting:
+            answer = self._waiting.popleft()
+            if not answer.done():
+                answer.set_exception(ConnectionResetError(why))
+                answer.exception()  # mark it as retrieved: the caller may be gone
+
+    # Called by the event loop
+
+    def connection_made(self, transport: Any) -> None:
+        self._transport = transport
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._parser.get_buffer()
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._last_contact = self._loop.time()
+        self._parser.buffer_updated(nbytes)
+        try:
+            replies = self._parser.take()
+        except ProtocolError as error:
+            self.close(f"invalid reply: {error}")
+            return
+        waiting = self._waiting
+        for reply in replies:
+            if waiting:  # otherwise the node is explaining why it closes the connection
+                answer = waiting.popleft()
+                if not answer.done():
+                    answer.set_result(reply)
+        if self._is_last and not waiting:
+            self.close()
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self.close(str(error or "the node closed the connection"))

@@ -1,0 +1,68 @@
+"""The node's end of a client's connection that carries calls to machines, with their types.
+
+After `CLIENT SETINFO CALLS PACKED`, a command is the name of a machine's command and one msgpack
+string with its arguments, optionally inside RAFT.ONCE. A reply is one msgpack string, or an error.
+From there on, a call takes the same way as any client's command.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyraft_fast._calling.answers import error_line, unwrap_once
+from pyraft_fast._commands.data.once import NAME, WRAPPED_AT
+from pyraft_fast._commands.spec import Source
+from pyraft_fast._limits import ARGC_MAX
+from pyraft_fast.errors import CommandError, RaftException, ReplyError
+from pyraft_fast.machines._values.plain import to_json
+from pyraft_fast.machines._values.value_type import PREPARED
+from pyraft_fast.protocol._plain import pack_plain, unpack_plain
+from pyraft_fast.protocol.replies import NO_REPLY
+
+
+def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
+    """A call with one word for each argument. `find` looks up a command. Raises CommandError."""
+    is_wrapped = len(words) == WRAPPED_AT + 2 and words[0].lower() == NAME
+    if len(words) != 2 and not is_wrapped:
+        raise CommandError("a packed call is a name and its packed arguments")
+    row = find(words[-2])
+    if row is None or row.refusal is not None:
+        return words[:-1] if row is None else words  # the gate will refuse it
+    if row.whole.spec.source is not Source.MACHINE:  # other commands rely on getting text
+        raise CommandError("this connection carries only calls to machines")
+    try:
+        arguments = unpack_plain(words[-1].encode("utf-8", "surrogateescape"))
+    except (TypeError, ValueError, RecursionError) as error:
+        raise CommandError(f"the arguments are not valid msgpack: {error}") from None
+    if type(arguments) is not list or len(arguments) > ARGC_MAX:
+        raise CommandError(f"the arguments are a list of at most {ARGC_MAX:,} values")
+    for at, argument in enumerate(arguments):
+        if type(argument) is bytes and argument.startswith(PREPARED):  # it would skip its checks
+            arguments[at] = argument.decode("utf-8", "surrogateescape")
+    return words[:-1] + arguments
+
+
+def pack_reply(value: Any, has_details: bool) -> Any:
+    """The reply for an answer or an error."""
+    if value is NO_REPLY:
+        return value
+    value = unwrap_once(value, has_details)
+    if isinstance(value, RaftException):
+        return ReplyError(error_line(value)) if has_details else value
+    try:
+        return pack_plain(value)
+    except (TypeError, ValueError, RecursionError) as error:
+        return CommandError(f"the command ran, but its answer cannot be sent: {error}")
+
+
+def as_text(word: Any) -> str:
+    """An argument as a Redis client would write it, for monitors and for users' rules."""
+    if type(word) is str:
+        return word
+    if type(word) is bytes:
+        return word.decode("utf-8", "surrogateescape")
+    try:
+        return to_json(word)
+    except (TypeError, ValueError, OverflowError, RecursionError):
+        return ""

@@ -1,0 +1,254 @@
+"""The calls of a node's own program, in the worker that has the node and in the others.
+
+A plain call in the node's process goes straight to the engine, and needs none of this. Any other
+is a `PendingCall`, and each of its attempts goes to wherever the node is at that moment.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, Protocol
+
+from pyraft_fast._calling import objects
+from pyraft_fast._calling.answers import unwrap_once
+from pyraft_fast._calling.failures import OURS, failure_of
+from pyraft_fast._calling.methods import MachineCalls
+from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
+from pyraft_fast._calling.pending import PendingCall, Sender
+from pyraft_fast._calling.sessions import ClusterClock, Sessions
+from pyraft_fast._calling.timers import LoopClock, Timers
+from pyraft_fast._calling.worker_frames import CALL, REQUEST
+from pyraft_fast._commands.data.once import END, NAME, WRAPPED_AT
+from pyraft_fast._limits import CALLS_MAX
+from pyraft_fast.errors import CommandError, ConfigError, RaftException, ReplyError, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.machines._machines import Machines
+from pyraft_fast.read_level import ReadLevel
+
+SAMPLE_SECONDS: Final = 60.0  # how long a sample of the cluster's clock is used
+TIMEOUT_SECONDS_MAX: Final = 24 * 3600.0  # RAFT.ONCE takes no later deadline
+WORD: Final = re.compile(r"word (\d+)")  # starts the error for one that the log cannot hold
+
+
+def too_many_calls() -> TryAgain:
+    """The program's form of back-pressure. With a client, we stop reading its socket instead."""
+    return TryAgain(
+        "too many commands of this process are waiting for their answers; this one was not "
+        "executed: wait for some of them, then try it again"
+    )
+
+
+class ProgramHost(Protocol):
+    """The parts of a node that its program's calls use."""
+
+    @property
+    def nid(self) -> str: ...
+
+    @property
+    def engine(self) -> Any:
+        """See `_server.process.engine`."""
+
+    @property
+    def machines(self) -> Machines: ...
+
+    @property
+    def worker_map(self) -> dict[int, Any]: ...
+
+    @property
+    def shutdown_flag(self) -> bool: ...
+
+
+class RetryingCalls(MachineCalls):
+    """A node's machines, for calls that are retried: `node.retrying(5)[Orders].add("a")`."""
+
+    def __init__(
+        self, find: Callable[[type[Any]], object], ask: Callable[..., Future], timeout: float
+    ) -> None:
+        if not (isinstance(timeout, (int, float)) and 0 < timeout <= TIMEOUT_SECONDS_MAX):
+            raise ConfigError(
+                f"a timeout is more than 0 and at most {TIMEOUT_SECONDS_MAX:g} seconds, "
+                f"not {timeout!r}"
+            )
+        super().__init__(find, partial(ask, timeout=timeout))
+
+
+class ProgramCall(PendingCall):
+    """A call to a machine at a read `level`, or any other command with its words `packed`."""
+
+    __slots__ = ("level", "packed")
+
+    level: ReadLevel | None
+    packed: bytes | None
+
+    def failed(
+        self, error: BaseException, is_lost: bool = False, has_no_node: bool = False
+    ) -> None:
+        """See `PendingCall`."""
+        operation = self.operation
+        if type(error) is CommandError:
+            text = str(error)
+            if operation.kind.is_write and (word := WORD.match(text)):
+                error = CommandError(f"word {int(word[1]) - WRAPPED_AT}{text[word.end() :]}")
+            elif not operation.is_plain and text.startswith(f"unknown command '{self.cmd[0]}'"):
+                error = TryAgain(text)  # the node belongs to a worker with another release
+        PendingCall.failed(self, error, is_lost, has_no_node)
+
+
+class ProgramSender(Sender):
+    """Sends the calls of one node's program. Any thread may use it."""
+
+    def __init__(self, node: ProgramHost, clock: LoopClock | None = None) -> None:
+        self.node = node
+        self._given_clock = clock
+        self._kinds: dict[str, CommandKind] = {}
+        self._start_anew()
+
+    def _start_anew(self) -> None:
+        """A forked process must not share its parent's sessions, and lacks its threads."""
+        Sender.__init__(self, self._given_clock or Timers())
+        self.sessions = Sessions(keeps_types=True)
+        self.cluster_clock = ClusterClock()
+        self._pid = os.getpid()
+
+    # New calls. With `blocks`, the calling thread is about to wait for the answer.
+
+    def ask(
+        self, words: list[Any], blocks: bool, level: ReadLevel | None, timeout: float | None
+    ) -> Future:
+        """Call a machine's command, and retry it for `timeout` seconds unless that is None."""
+        engine, name = self.node.engine, words[0]
+        method, words[0] = self.node.machines.methods[name]
+        if timeout is None and (engine.remote is None or engine.elsewhere() is None):
+            if method.is_write:
+                return engine.submit(words)  # type: ignore[no-any-return]
+            return engine.submit_read(words, level, method.waits)  # type: ignore[no-any-return]
+        if method.is_write and engine.in_handler():  # refused now, but a later attempt would pass
+            return engine.submit(words)  # type: ignore[no-any-return]
+        kind = self._kinds.get(name)
+        if kind is None:
+            release = self.node.machines.versions.lineages[name.partition(".")[0]].newest
+            kind = self._kinds[name] = kind_of(release.shape.kind, method)
+        call = self._new_call(words, kind, timeout, 0)
+        call.level = level
+        return self._start(call, blocks)
+
+    def request(self, words: list[Any], offset: int, blocks: bool) -> Future:
+        """Send any command to the node in another worker."""
+        call = self._new_call(words, self._kind_in_table(words, offset), None, offset)
+        try:
+            call.packed = objects.pack(words)
+        except RaftException as error:
+            call.set(error)
+            return call
+        return self._start(call, blocks)
+
+    def _kind_in_table(self, words: list[Any], offset: int) -> CommandKind:
+        """Look a command up in our own handler table, which is the same as the node's."""
+        worker = self.node.worker_map.get(offset)
+        if worker is None or not words or not isinstance(words[0], str):
+            return CommandKind(is_read=True)  # the node will say what is wrong
+        spec = worker.table.resolve(words[0])
+        if spec is None:
+            return CommandKind(is_read=True)
+        if not offset and spec.name in (NAME, END):  # the program has sessions of its own
+            return CommandKind(waits=self._kind_in_table(words[WRAPPED_AT:], 0).waits)
+        if spec.local or (spec.logged and offset):  # RAFT.ONCE cannot carry it
+            return CommandKind(waits=spec.is_blocking, may_repeat=False)
+        return CommandKind(spec.logged, not spec.logged, spec.is_blocking)
+
+    def _new_call(
+        self, words: list[Any], kind: CommandKind, timeout: float | None, offset: int
+    ) -> ProgramCall:
+        if self._pid != os.getpid():
+            self._start_anew()
+        now = self.clock.time()
+        operation = Operation(self.sessions, self.cluster_clock, words, kind, now, timeout)
+        call = ProgramCall(self, operation, offset)
+        call.level = call.packed = None
+        return call
+
+    def _start(self, call: ProgramCall, blocks: bool) -> Future:
+        operation = call.operation
+        if len(self.calls) >= CALLS_MAX:
+            call.set(too_many_calls())
+            return call
+        self.calls[call] = None
+        if not (operation.is_plain or operation.kind.waits):
+            self.limit(call)
+            if operation.kind.is_write and not self.take_place(call):
+                return call
+        self._attempt(call, blocks)
+        return call
+
+    # Attempts
+
+    def send(self, call: PendingCall) -> None:
+        """See `Sender`."""
+        self._attempt(call, False)  # type: ignore[arg-type]
+
+    def send_later(self, call: PendingCall, seconds: float) -> None:
+        """See `Sender`."""
+        if self.node.shutdown_flag and call.operation.tries:
+            call.finish(call.operation.given_up(f"ended because node {self.node.nid} stops"))
+        else:
+            Sender.send_later(self, call, seconds)
+
+    def _attempt(self, call: ProgramCall, blocks: bool) -> None:
+        operation, engine, now = call.operation, self.node.engine, self.clock.time()
+        remote = engine.elsewhere()
+        if remote is not None and remote.lines.trouble is not None:
+            call.failed(remote.lines.no_node(), has_no_node=True)
+        elif operation.kind.is_write and now > self.cluster_clock.sampled_at + SAMPLE_SECONDS:
+            if blocks and remote is not None:  # this thread would not read the sample
+                self.send_later(call, 0.0)
+            else:
+                self._sample_clock(call)
+        elif not call.may_send():
+            return
+        elif remote is None:
+            self._send_here(call, operation.prefix(now))
+        elif call.packed is None:
+            level = None if call.level is None else str(call.level)
+            remote.lines.send(call, [CALL, 0, operation.prefix(now), call.cmd, level], blocks)
+        else:
+            message = [REQUEST, 0, operation.prefix(now), call.packed, call.worker_offset]
+            remote.lines.send(call, message, blocks)
+
+    def _sample_clock(self, call: ProgramCall) -> None:
+        sent = self.clock.time()
+        sampling = self.node.engine.submit(["RAFT.CLOCK"])
+        call.depend_on(sampling)
+        call.giver = sampling.giver
+        sampling.add_done_callback(partial(self._sampled, call, sent))
+
+    def _sampled(self, call: ProgramCall, sent: float, sampling: Future) -> None:
+        if isinstance(sampling.value, BaseException):
+            call.failed(sampling.value)
+        else:
+            self.cluster_clock.sample(sampling.value, sent, self.clock.time())
+            self.send(call)
+
+    def _send_here(self, call: ProgramCall, prefix: list[Any]) -> None:
+        engine, kind = self.node.engine, call.operation.kind
+        words = call.cmd if call.packed is None else objects.unpack(call.packed)
+        if kind.method is not None and kind.is_read:
+            attempt = engine.submit_read(words, call.level, kind.waits)
+        else:
+            attempt = engine.submit_here([*prefix, *words], call.worker_offset)
+        call.depend_on(attempt)
+        call.giver = attempt.giver
+        attempt.add_done_callback(partial(self._answered, call))
+
+    def _answered(self, call: ProgramCall, attempt: Future) -> None:
+        kind, value = call.operation.kind, attempt.value
+        if kind.is_write:
+            value = unwrap_once(value)
+            if type(value) is ReplyError:
+                value = failure_of(value, OURS, kind.module, is_own_program=True)
+        if isinstance(value, BaseException):
+            call.failed(value)
+        else:
+            call.finish(value)

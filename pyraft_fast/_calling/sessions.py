@@ -1,0 +1,98 @@
+"""A caller's side of RAFT.ONCE: its sessions, and its estimate of the cluster's clock.
+
+`_commands.data.once` is the cluster's side. Times are seconds of the caller's monotonic clock.
+"""
+
+from __future__ import annotations
+
+import secrets
+from itertools import count
+from math import inf
+from typing import Any, Final
+
+from pyraft_fast._commands.data.once import END, IN_PROCESS
+
+ENDED_AT_ONCE: Final = 1000  # sessions in one command
+
+
+class ClientSession:
+    """A numbered sequence of writes, one at a time."""
+
+    __slots__ = ("name", "number", "until", "until_ms")
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.number = 0  # of the newest write
+        self.until_ms = 0  # that write's deadline, by the cluster's clock
+        self.until = 0.0  # and by ours
+
+
+class Sessions:
+    """Lends a session to each write in flight. Threads may share it; forked processes must not.
+
+    With `keeps_types`, the cluster answers with a write's value instead of its RESP.
+    """
+
+    def __init__(self, keeps_types: bool) -> None:
+        token = secrets.token_urlsafe(12)
+        self._prefix = IN_PROCESS + token if keeps_types else token
+        self._serials = count(1)
+        self._idle: list[ClientSession] = []
+
+    def take(self) -> ClientSession:
+        """A session for the next write, whose number it has."""
+        try:
+            session = self._idle.pop()
+        except IndexError:
+            session = ClientSession(f"{self._prefix}.{next(self._serials)}")
+        session.number += 1
+        session.until = session.until_ms = 0
+        return session
+
+    def give_back(self, session: ClientSession) -> None:
+        """Return a session whose write was answered or given up."""
+        self._idle.append(session)
+
+    def close(self) -> list[ClientSession]:
+        """Forget the idle sessions, and return them."""
+        idle, self._idle = self._idle, []
+        return idle
+
+
+def farewells(sessions: list[ClientSession]) -> list[list[Any]]:
+    """The commands that end these sessions, which would otherwise be kept for an hour."""
+    commands = []
+    for at in range(0, len(sessions), ENDED_AT_ONCE):
+        part = sessions[at : at + ENDED_AT_ONCE]
+        until_ms = max(session.until_ms for session in part)
+        commands.append([END.upper(), until_ms, *(session.name for session in part)])
+    return commands
+
+
+class ClusterClock:
+    """Converts the caller's time to the cluster's, from answers to RAFT.CLOCK."""
+
+    def __init__(self) -> None:
+        self.sampled_at = -inf
+        self._ahead_ms = 0.0
+        self._round_trip_seconds = inf  # of the sample that counts
+
+    @property
+    def is_known(self) -> bool:
+        return self.sampled_at > -inf
+
+    def sample(self, clock_ms: int, sent: float, received: float) -> None:
+        """Take a sample, if it is more precise than the last one or contradicts it."""
+        least_ms, most_ms = clock_ms - received * 1000, clock_ms - sent * 1000
+        is_contradicted = not least_ms <= self._ahead_ms <= most_ms
+        if is_contradicted or received - sent < self._round_trip_seconds:
+            self._ahead_ms, self._round_trip_seconds = most_ms, received - sent
+        self.sampled_at = received
+
+    def forget(self) -> None:
+        """The estimate has proved wrong."""
+        self.sampled_at, self._round_trip_seconds = -inf, inf
+
+    def time_ms(self, now: float) -> int:
+        """The cluster's time, erring on the late side."""
+        return int(self._ahead_ms + now * 1000) + 1

@@ -1,0 +1,54 @@
+"""What a worker and the node of its server send each other about calls.
+
+A frame is a length and a list of messages, each a list of plain data. From the worker:
+
+    CALL NUMBER PREFIX WORDS LEVEL        a call to a machine, behind the words of RAFT.ONCE or none
+    REQUEST NUMBER PREFIX PACKED OFFSET   any command; see `objects` for its words
+    INTEREST NUMBER PAUSED ABANDONED      the caller has stopped waiting, or is back
+
+From the node, in any order:
+
+    PLAIN NUMBER DATA                     the answer of a machine
+    OBJECTS NUMBER PACKED                 any other answer
+    RESP NUMBER BYTES                     one that `objects` cannot encode, as a client would get it
+    ERROR NUMBER LINE                     see `answers.error_line`
+    LEAVING NUMBER LINE                   an error because the node stops; the next may do better
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Any, Final
+
+from pyraft_fast.protocol._plain import unpack_plain
+
+CALL, REQUEST, INTEREST, PLAIN, OBJECTS, RESP, ERROR, LEAVING = range(8)
+LENGTH: Final = struct.Struct("!Q")
+HEAD: Final = struct.Struct("!QBI")  # the length, and the head of a msgpack array
+ARRAY: Final = 0xDD
+
+
+def frame_of(messages: list[bytes]) -> bytes:
+    """Join messages that `pack_plain` has encoded."""
+    body = b"".join(messages)
+    return HEAD.pack(len(body) + HEAD.size - LENGTH.size, ARRAY, len(messages)) + body
+
+
+class FrameReader:
+    """Turns the bytes of a connection into messages."""
+
+    def __init__(self) -> None:
+        self._pending = bytearray()
+
+    def feed(self, data: bytes) -> list[Any]:
+        """The messages that are complete with these bytes."""
+        pending = self._pending
+        pending += data
+        messages = []
+        while len(pending) >= LENGTH.size:
+            end = LENGTH.size + LENGTH.unpack_from(pending)[0]
+            if len(pending) < end:
+                break
+            messages += unpack_plain(pending[LENGTH.size : end])
+            del pending[:end]
+        return messages

@@ -1,0 +1,330 @@
+"""A worker's connections to the serving loop of its server's node.
+
+The caller itself writes to a socket and reads from it, so no thread stands in between:
+
+| the caller | its line | who reads it |
+| --- | --- | --- |
+| a coroutine | one for each event loop | that loop |
+| a thread that waits for the answer at once | one from a pool | that thread |
+| anything else, and blocking commands of threads | a shared one | the relay's loop |
+
+Any thread may read any line. So a call is also answered if its loop has ended or is blocked: by a
+thread that waits for it, or else by the next `sweep`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import select
+import socket
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from itertools import count
+from math import inf
+from typing import Any, Final
+
+from pyraft_fast._calling import objects
+from pyraft_fast._calling.answers import decode_resp
+from pyraft_fast._calling.failures import OURS, failure_of
+from pyraft_fast._calling.pending import PendingCall
+from pyraft_fast._calling.worker_frames import (
+    ERROR,
+    INTEREST,
+    LEAVING,
+    OBJECTS,
+    PLAIN,
+    FrameReader,
+    frame_of,
+)
+from pyraft_fast._platform import NO_SIGPIPE
+from pyraft_fast.errors import CommandError, RaftException, ReplyError, TryAgain, Uncertain
+from pyraft_fast.protocol._plain import pack_plain
+
+READ_BYTES: Final = 64 * 1024
+POOLED_MAX: Final = 64  # lines of threads; a server with more greenlets than that shares one
+POLL_SECONDS: Final = 0.05  # another thread may have read the answer in the meantime
+SWEEP_SECONDS: Final = 0.2
+
+
+class WorkerLine:
+    """One connection, whose socket does not block. Safe for any thread, and for signal handlers.
+
+    `loop` reads it. Without one, it belongs to a single call at a time, and then goes to `pool`.
+    """
+
+    def __init__(
+        self, connection: socket.socket, loop: asyncio.AbstractEventLoop | None,
+        pool: list[WorkerLine] | None = None,
+    ) -> None:  # fmt: skip
+        self.loop = loop
+        self.fd = connection.fileno()
+        self.is_open = True
+        self.is_shared = False
+        self.was_read = True  # since the last sweep
+        self.calls: dict[int, PendingCall] = {}
+        self._socket = connection
+        self._pool = pool
+        self._reader = FrameReader()
+        self._numbers = count()
+        self._messages: deque[bytes] = deque()
+        self._unsent = memoryview(b"")  # of a frame that the socket has not taken in full
+        self._is_flush_due = False
+        self._writing = threading.Lock()
+        self._reading = threading.Lock()
+        if loop is not None:
+            self._in_loop(loop.add_reader, self.fd, self._on_readable)
+
+    def __del__(self) -> None:
+        self._socket.close()  # only now can no thread and no loop be using its descriptor
+
+    def _in_loop(self, function: Callable[..., object], *arguments: object) -> None:
+        if self.loop is asyncio._get_running_loop():
+            function(*arguments)
+        elif self.loop is not None:
+            with contextlib.suppress(RuntimeError):  # it is closed
+                self.loop.call_soon_threadsafe(function, *arguments)
+
+    # Sending
+
+    def send(self, call: PendingCall, message: list[Any], may_gather: bool) -> None:
+        """Send an attempt, whose number `message` lacks.
+
+        With `may_gather`, this is the thread of `loop`. The calls of one turn then leave together,
+        unless there is no other one in flight.
+        """
+        message[1] = call.number = next(self._numbers)
+        try:
+            packed = pack_plain(message)
+        except (TypeError, ValueError, RecursionError) as error:
+            call.finish(CommandError(f"{call.operation.name} cannot be sent: {error}"))
+            return
+        is_alone = not self.calls
+        call.carrier = self
+        self.calls[call.number] = call
+        self._messages.append(packed)
+        if call.is_paused or call.is_abandoned:
+            self.interest_changed(call)
+        if not self.is_open:
+            self.close()
+        elif is_alone or not may_gather or self.loop is None:
+            self.flush()
+        elif not self._is_flush_due:
+            self._is_flush_due = True
+            self.loop.call_soon(self.flush)
+
+    def interest_changed(self, call: PendingCall) -> None:
+        """See `Carrier`."""
+        self._messages.append(
+            pack_plain([INTEREST, call.number, call.is_paused, call.is_abandoned])
+        )
+        self.flush()
+
+    def flush(self) -> None:
+        """Write as much as the socket takes. If another thread is writing, that one does it."""
+        self._is_flush_due = False
+        while (self._messages or self._unsent) and self._writing.acquire(False):
+            try:
+                self._write()
+            except BlockingIOError:
+                if self.loop is not None:
+                    self._in_loop(self.loop.add_writer, self.fd, self._on_writable)
+                return
+            except OSError:  # the reader finds that too, after the answers that did arrive
+                self._unsent = memoryview(b"")
+            finally:
+                self._writing.release()
+
+    def _write(self) -> None:
+        if not self._unsent:
+            messages = self._messages
+            self._unsent = memoryview(frame_of([messages.popleft() for _ in range(len(messages))]))
+        self._unsent = self._unsent[self._socket.send(self._unsent, NO_SIGPIPE) :]
+
+    def _on_writable(self) -> None:
+        asyncio.get_running_loop().remove_writer(self.fd)
+        self.flush()
+
+    # Receiving
+
+    def _on_readable(self) -> None:
+        self.receive()
+        if not self.is_open:
+            asyncio.get_running_loop().remove_reader(self.fd)
+
+    def receive(self) -> None:
+        """Read what has arrived, and answer its calls."""
+        if not self._reading.acquire(False):
+            return
+        try:
+            self.was_read = True
+            messages = self._read()
+        except BaseException:  # a signal handler may have raised with bytes in our hands
+            self.close()
+            raise
+        finally:
+            self._reading.release()
+        if messages is None:
+            self.close()
+            return
+        for kind, number, data in messages:
+            call = self.calls.pop(number, None)
+            if call is None:
+                continue
+            if self._pool is not None:
+                self._pool.append(self)
+            if kind == PLAIN:
+                call.finish(data)
+            else:
+                _answer(call, kind, data)
+
+    def _read(self) -> list[Any] | None:
+        """The messages that have arrived, or None at the end of the connection."""
+        messages: list[Any] = []
+        while True:
+            try:
+                data = self._socket.recv(READ_BYTES)
+            except BlockingIOError:
+                return messages
+            except OSError:
+                data = b""
+            if not data:
+                return messages or None
+            messages += self._reader.feed(data)
+            if len(data) < READ_BYTES or messages:
+                return messages
+
+    def wait_for(self, call: PendingCall, timeout: float | None) -> float | None:
+        """See `Carrier`."""
+        if self.is_shared:
+            return timeout
+        until = inf if timeout is None else time.monotonic() + timeout
+        poller = select.poll()  # gevent's, if it has patched this module
+        try:
+            while call.carrier is self and not call.done():
+                self.flush()
+                poller.register(self.fd, select.POLLIN | (select.POLLOUT if self._unsent else 0))
+                left = until - time.monotonic()
+                self.was_read = True
+                if poller.poll(1000 * min(max(left, 0.0), POLL_SECONDS)):
+                    self.receive()
+                if left <= 0:
+                    break
+        except BaseException:  # from a signal handler
+            call._give_up()
+            raise
+        return None if timeout is None else until - time.monotonic()
+
+    def close(self) -> None:
+        """End the connection. Its calls in flight may or may not have run."""
+        self.is_open = False
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)  # this wakes its readers
+        while True:
+            try:
+                _, call = self.calls.popitem()
+            except KeyError:
+                return
+            error = Uncertain("the process with the node ended before it answered")
+            call.failed(error, is_lost=True, has_no_node=True)
+
+
+def _answer(call: PendingCall, kind: int, data: Any) -> None:
+    """Give a call anything but the answer of a machine."""
+    if kind in (ERROR, LEAVING):
+        module = call.operation.kind.module
+        error = failure_of(ReplyError(data), OURS, module, is_own_program=True)
+        call.failed(error, has_no_node=kind == LEAVING)
+        return
+    try:
+        value = objects.unpack(data) if kind == OBJECTS else decode_resp(data)
+    except RaftException as unreadable:
+        value = CommandError(f"the command ran, but its answer is lost: {unreadable}")
+    call.finish(value)
+
+
+class WorkerLines:
+    """All lines of a worker. Create it in the relay's loop; after that, any thread may use it."""
+
+    def __init__(self, connect: Callable[[], socket.socket]) -> None:
+        self.trouble: str | None = "it is starting"  # why the node takes no calls, if so
+        self._connect = connect
+        self._loop = asyncio.get_running_loop()
+        self._thread = threading.get_ident()
+        self._lines: dict[WorkerLine, None] = {}
+        self._by_loop: dict[asyncio.AbstractEventLoop, WorkerLine] = {}
+        self._pool: list[WorkerLine] = []
+        self._loop.call_later(SWEEP_SECONDS, self._sweep)
+
+    def send(self, call: PendingCall, message: list[Any], blocks: bool) -> None:
+        """Make an attempt. With `blocks`, this thread is about to wait for the answer."""
+        loop = asyncio._get_running_loop()
+        try:
+            if blocks and not call.operation.kind.waits and self._has_room():
+                self._pooled().send(call, message, False)
+            elif loop is None or blocks or loop is self._loop:
+                call.giver = self._thread
+                self._line_of(self._loop).send(call, message, False)
+            else:
+                self._line_of(loop).send(call, message, True)
+        except OSError as error:
+            call.failed(self.no_node(error.strerror), has_no_node=True)
+
+    def no_node(self, why: str | None = None) -> TryAgain:
+        """The error for a call that has found no node."""
+        return TryAgain(f"this server's node is not ready ({self.trouble or why})")
+
+    def _has_room(self) -> bool:
+        return bool(self._pool) or len(self._lines) < POOLED_MAX
+
+    def _pooled(self) -> WorkerLine:
+        with contextlib.suppress(IndexError):
+            while True:
+                line = self._pool.pop()
+                if line.is_open:
+                    return line
+        line = WorkerLine(self._connect(), None, self._pool)
+        self._lines[line] = None
+        return line
+
+    def _line_of(self, loop: asyncio.AbstractEventLoop) -> WorkerLine:
+        line = self._by_loop.get(loop)
+        if line is None or not line.is_open:
+            line = self._by_loop[loop] = WorkerLine(self._connect(), loop)
+            line.is_shared = loop is self._loop
+            self._lines[line] = None
+        return line
+
+    def _sweep(self) -> None:
+        """Read the lines that nobody else does, and drop those that are of no use."""
+        self._loop.call_later(SWEEP_SECONDS, self._sweep)
+        for line in list(self._lines):
+            if line.calls and not line.was_read:
+                line.flush()
+                line.receive()
+            line.was_read = False
+            if not line.calls and line.loop is not None and line.loop.is_closed():
+                line.close()
+            if not line.is_open:
+                del self._lines[line]
+        for loop, line in list(self._by_loop.items()):
+            if not line.is_open and loop.is_closed():
+                del self._by_loop[loop]
+
+    def descriptors(self) -> list[int]:
+        """Those that a forked child must release."""
+        return [line.fd for line in list(self._lines)]
+
+    def read_all(self) -> None:
+        """Do what the lines' own readers would."""
+        for line in list(self._lines):
+            line.flush()
+            line.receive()
+
+    def close(self) -> None:
+        """End all connections, after reading their last answers."""
+        self.read_all()
+        for line in list(self._lines):
+            line.close()

@@ -1,0 +1,29 @@
+cimport cython
+
+from pyraft_fast._server.clients.calls cimport Call
+from pyraft_fast._server.clients.front cimport Front
+from pyraft_fast._server.dispatch.origin cimport Origin
+
+
+cdef class WorkerCall(Call):
+    cdef WorkerConnection worker
+    cdef object number
+    cdef bint is_wrapped, is_typed
+
+    cpdef answer(self, value)
+
+
+cdef class WorkerConnection(Origin):
+    cdef Front _front
+    cdef object _submit, _settle, _admits, _transport, _reader
+    cdef dict _calls
+    cdef list _replies
+    cdef readonly int fd
+
+    @cython.locals(front=Front, is_alone=bint, sends=bint, asks=bint)
+    cdef _receive(self, bytes data)
+    @cython.locals(call=WorkerCall, prefix=list)
+    cdef _take(self, list message)
+    cpdef reply(self, WorkerCall call, value)
+    cdef bytes _encode(self, WorkerCall call, value)
+    cpdef proceed(self)

@@ -1,0 +1,239 @@
+"""The other workers of a web server, whose calls arrive here as if they were this process's own.
+
+See `_calling.worker_frames` for what they send.
+"""
+
+from __future__ import annotations
+
+import socket
+from asyncio import Transport
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any, Final
+
+from pyraft_fast._calling import objects
+from pyraft_fast._calling.answers import error_line, unwrap_once
+from pyraft_fast._calling.worker_frames import (
+    CALL,
+    ERROR,
+    INTEREST,
+    LEAVING,
+    OBJECTS,
+    PLAIN,
+    RESP,
+    FrameReader,
+    frame_of,
+)
+from pyraft_fast._native._resp import encode
+from pyraft_fast._server.clients.calls import Call, late_answer
+from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast.errors import (
+    CommandError,
+    HandlerError,
+    RaftException,
+    Unavailable,
+    fatal_errors,
+    mark_fatal,
+)
+from pyraft_fast.future import Future
+from pyraft_fast.protocol._plain import pack_plain
+from pyraft_fast.read_level import parse_level
+
+NO_FUTURE: Final = Future()
+_level_of = lru_cache(maxsize=64)(parse_level)
+
+
+class RemoteInterest(Future):
+    """Follows a blocked command, and pauses or abandons it as its caller in the worker does."""
+
+    __slots__ = ()
+
+    def change(self, is_paused: bool, is_abandoned: bool) -> None:
+        if is_abandoned:
+            self.abandon()
+        elif is_paused != self.is_paused:
+            self.is_paused = is_paused
+            self._pause_changed()
+
+
+class WorkerCall(Call):
+    """One attempt of a worker. It gets a `future` only if the command blocks."""
+
+    def __init__(
+        self, worker: WorkerConnection, number: int, words: list[Any], offset: int
+    ) -> None:
+        Call.__init__(self, words, offset, NO_FUTURE)
+        self.worker = worker
+        self.number = number
+        self.is_remote = True
+        self.is_wrapped = False  # in RAFT.ONCE
+        self.is_typed = False  # a call to a machine, whose answer is plain data
+
+    def interest(self) -> RemoteInterest:
+        if not isinstance(self.future, RemoteInterest):
+            self.future = RemoteInterest(self.words)
+        return self.future
+
+    def answer(self, value: object) -> None:
+        if isinstance(value, Future):
+            self.interest().follow(value, late_answer)
+            self.future.add_serving_callback(self._unblocked)
+        else:
+            self.worker.reply(self, value)
+
+    def _unblocked(self, future: Future) -> None:
+        value = future.value
+        if isinstance(value, RaftException) and not isinstance(value, HandlerError):
+            try:
+                future.get(0)
+            except RaftException as raised:  # only this copy has the command's traceback
+                value = raised
+        self.worker.reply_from_any_thread(self, value)
+
+
+class WorkerConnection(Origin):
+    """The asyncio protocol of one connection. As an origin, it is settled to send its answers.
+
+    `submit` runs a call, and `settle` ends a turn. `admits` checks who is at the other end.
+    """
+
+    def __init__(
+        self, front: Front, submit: Callable[[Call], None], settle: Callable[[], None],
+        admits: Callable[[socket.socket], bool],
+    ) -> None:  # fmt: skip
+        Origin.__init__(self)
+        self._front = front
+        self._submit, self._settle, self._admits = submit, settle, admits
+        self._transport: Transport | None = None
+        self._reader = FrameReader()
+        self._calls: dict[int, WorkerCall] = {}
+        self._replies: list[bytes] = []
+        self.fd = -1
+
+    # Called by the event loop. An exception in any of these halts the node.
+
+    def connection_made(self, transport: Transport) -> None:
+        connection = transport.get_extra_info("socket")
+        if not self._admits(connection):
+            transport.abort()
+            return
+        self._transport, self.fd = transport, connection.fileno()
+        self._front.workers[self] = None
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._transport = None
+        self._front.workers.pop(self, None)
+        with fatal_errors():
+            for call in list(self._calls.values()):
+                call.interest().abandon()
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            self._receive(data)
+        except Exception as error:
+            mark_fatal(error)
+            raise
+
+    def eof_received(self) -> None:
+        """Let the loop close the connection."""
+
+    def pause_writing(self) -> None:
+        """The answers are bounded by the calls that the worker may have in flight."""
+
+    def resume_writing(self) -> None:
+        """See `pause_writing`."""
+
+    # Calls
+
+    def _receive(self, data: bytes) -> None:
+        if self._transport is None:
+            return
+        front = self._front
+        # If no other sender was heard in between, none is likely to share the batch or the round.
+        is_alone, front.last_heard = front.last_heard == -self.fd, -self.fd
+        sends = is_alone and not front.proposer.is_delegated and front.proposer.take_turn()
+        asks = is_alone and front.read_queue.take_turn()
+        try:
+            for message in self._reader.feed(data):
+                self._take(message)
+            self._settle()
+        finally:
+            if sends:
+                front.proposer.end_turn()
+            if asks:
+                front.read_queue.end_turn()
+
+    def _take(self, message: list[Any]) -> None:
+        kind, number = message[0], message[1]
+        if kind == INTEREST:
+            if number in self._calls:
+                self._calls[number].interest().change(message[2], message[3])
+            return
+        _, _, prefix, words, option = message
+        call = WorkerCall(self, number, prefix, 0)
+        call.is_wrapped = len(prefix) > 0
+        self._calls[number] = call
+        if kind == CALL:
+            call.is_typed = True
+            if option is not None:
+                call.read_mode = self._front.read_queue.level(_level_of(option))
+        else:
+            call.offset = option
+            try:
+                words = objects.unpack(words)
+            except CommandError as error:
+                self.reply(call, error)
+                return
+        prefix += words
+        self._submit(call)
+
+    # Answers
+
+    def reply(self, call: WorkerCall, value: object) -> None:
+        """Send an answer at the end of this turn."""
+        del self._calls[call.number]
+        if self._transport is None:
+            return
+        self._replies.append(self._encode(call, unwrap_once(value) if call.is_wrapped else value))
+        if not self.dirty:
+            self.wake(self._front.proposer.dirty)
+            self._front.flush_soon()
+
+    def reply_from_any_thread(self, call: WorkerCall, value: object) -> None:
+        try:
+            self._front.loop.call_soon_threadsafe(self.reply, call, value)
+        except RuntimeError:  # the loop is closed, and so is the connection
+            return
+
+    def _encode(self, call: WorkerCall, value: object) -> bytes:
+        if isinstance(value, BaseException):
+            is_leaving = isinstance(value, Unavailable) and self._front.is_stopping()
+            return pack_plain([LEAVING if is_leaving else ERROR, call.number, error_line(value)])
+        try:
+            if call.is_typed:
+                return pack_plain([PLAIN, call.number, value])
+            return pack_plain([OBJECTS, call.number, objects.pack(value)])
+        except (CommandError, TypeError, ValueError, RecursionError):
+            reply = encode(value, 3)
+        if reply.startswith(b"-"):
+            return pack_plain([ERROR, call.number, reply[1:].decode(errors="replace").rstrip()])
+        return pack_plain([RESP, call.number, reply])
+
+    def proceed(self) -> None:
+        if self._replies and self._transport is not None:
+            replies, self._replies = self._replies, []
+            self._transport.write(frame_of(replies))
+
+    def close(self) -> None:
+        """Send the last answers, and disconnect."""
+        self.proceed()
+        if self._transport is not None:
+            self._transport.close()
+            self._transport = None
+
+    def lapse(self, error: RaftException) -> None:
+        """To the worker, the lost connection means that its calls may have run."""
+        if self._transport is not None:
+            self._transport.abort()
+            self._transport = None

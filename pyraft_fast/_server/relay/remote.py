@@ -1,0 +1,215 @@
+"""Stands in for the engine in a worker that does not have the node.
+
+Commands go straight to the node's serving loop (`_calling.worker_lines`). This module knows when
+that is ready for them, and runs `until` and `changes` on the mirror.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import threading
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast._calling.operation import TAKEOVER_PAUSE_SECONDS, TAKEOVER_SECONDS_MAX
+from pyraft_fast._calling.program import ProgramSender, too_many_calls
+from pyraft_fast._calling.sessions import farewells
+from pyraft_fast._calling.worker_lines import WorkerLines
+from pyraft_fast._commands.blocking import PendingRead, Wait
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.words import Words
+from pyraft_fast._ipc.loop import soon, value_of
+from pyraft_fast._limits import CALLS_MAX
+from pyraft_fast._server.relay.links import Link, OwnerLink
+from pyraft_fast._server.relay.mirror import Mirror
+from pyraft_fast.errors import TryAgain, Unavailable
+from pyraft_fast.future import Future
+from pyraft_fast.machines._machines import Machines
+
+SYNC_SECONDS: Final = 60.0
+FAREWELL_SECONDS_MAX: Final = 0.5
+POLL_SECONDS: Final = 0.01
+NOT_RUNNING: Final = "the node is not running; the command was not executed"
+
+
+class RemoteNode:
+    """Implements `engine.RemoteEngine`. `connect` opens a connection for calls.
+
+    Those methods are for any thread, and the rest for the relay's loop.
+    """
+
+    def __init__(
+        self, store: Store, machines: Machines, sender: ProgramSender,
+        connect: Callable[[], socket.socket],
+    ) -> None:  # fmt: skip
+        self.status: dict[str, Any] = {}  # as the owner last reported it
+        self.has_status = threading.Event()
+        self.mirror = Mirror(machines, store)
+        self.lines = WorkerLines(connect)
+        self._store = store
+        self._sender = sender
+        self._loop = asyncio.get_running_loop()
+        self._ident = threading.get_ident()  # of the loop's thread
+        self._link: Link | None = None  # to a node that has been ready
+        self._keeping: asyncio.Task[None] | None = None
+        self._is_following = False
+        self._is_closed = False
+        self._tasks: dict[Future, asyncio.Task[None] | None] = {}
+
+    # From any thread
+
+    def submit(self, words: Words, offset: int, blocks: bool) -> Future:
+        """See `Engine.submit`."""
+        return self._sender.request([*words], offset, blocks)
+
+    def catch_up(self) -> Future:
+        """See `Engine.catch_up`."""
+        answer = Future(("catch up",))
+
+        async def ask() -> object:
+            link = self._link
+            return self._no_node() if link is None else await value_of(link.catch_up())
+
+        self._begin(answer, ask)
+        return answer
+
+    def read(self, name: str, function: Callable[[], object]) -> PendingRead:
+        """See `Engine.read`."""
+        pending = PendingRead(name)
+        self._is_following = True
+        self._begin(pending, partial(self._read, pending, name, function, time.monotonic()))
+
+        def leave() -> None:
+            soon(self._loop, pending.set, None)
+
+        pending.parked(leave)
+        return pending
+
+    def cluster(self) -> int:
+        """The cluster's id, or 0 until the mirror is loaded. Asking starts the mirror."""
+        if not self._is_following:
+            self.read("follow", lambda: None)
+        return self.mirror.cluster
+
+    def _begin(self, answer: Future, work: Callable[[], Awaitable[Any]]) -> None:
+        if len(self._tasks) >= CALLS_MAX:
+            answer.set(too_many_calls())
+            return
+        self._tasks[answer], answer.giver = None, self._ident
+        if self._is_closed or not soon(self._loop, self._launch, answer, work):
+            self._tasks.pop(answer, None)
+            answer.set(TryAgain(NOT_RUNNING))
+
+    # Reads of the mirror
+
+    def _launch(self, answer: Future, work: Callable[[], Awaitable[Any]]) -> None:
+        async def run() -> None:
+            try:
+                value = await work()
+            except Exception as error:
+                value = error
+            del self._tasks[answer]
+            answer.set(value)
+
+        def end(_: Future) -> None:
+            if (task := self._tasks.pop(answer, None)) is not None:  # left, or timed out
+                task.cancel()
+
+        self._tasks[answer] = self._loop.create_task(run())
+        answer.add_done_callback(end)
+
+    async def _read(
+        self, pending: PendingRead, name: str, function: Callable[[], object], born: float
+    ) -> object:
+        timer: asyncio.TimerHandle | None = None
+        has_waited = False
+
+        def on_wait(wait: Wait) -> None:
+            nonlocal timer, has_waited
+            if not has_waited and wait.seconds is not None:  # it runs on through a takeover
+                left = born + wait.seconds - time.monotonic()
+                timer = self._loop.call_later(max(0.0, left), pending.set, wait.otherwise)
+            has_waited = True
+
+        until: float | None = None  # that it waits for another worker to take the node over
+        try:
+            while True:
+                link = self._link
+                value = (
+                    self._no_node() if link is None else await link.read(name, function, on_wait)
+                )
+                if self._is_closed or not isinstance(value, Unavailable):
+                    return value
+                if link is None or link.is_leaving:
+                    until = until or time.monotonic() + TAKEOVER_SECONDS_MAX
+                # A condition that is waiting outlasts an outage, as it does on a node.
+                if not has_waited and (until is None or time.monotonic() > until):
+                    return value
+                await asyncio.sleep(TAKEOVER_PAUSE_SECONDS)
+        finally:
+            if timer is not None:
+                timer.cancel()
+
+    def _no_node(self) -> TryAgain:
+        return TryAgain(NOT_RUNNING) if self._is_closed else self.lines.no_node()
+
+    # Links
+
+    def use(self, link: Link | None, on_ready: Callable[[], None] | None = None) -> None:
+        """Use this link as soon as its node is ready. None means that there is no owner.
+
+        If the node is in this process, `on_ready` takes the calls away from the lines.
+        """
+        if self._keeping is not None:
+            self._keeping.cancel()
+        self._link = None
+        if link is None:
+            self.status, self.lines.trouble = {}, "its process has ended"
+            self.lines.close()
+        else:
+            self._keeping = self._loop.create_task(self._keep(link, on_ready))
+
+    def report(self, status: dict[str, Any]) -> None:
+        """Take the owner's status."""
+        self.status = status
+        self.has_status.set()
+        self._store.level = status["level"]  # decides how calls to machines are named
+
+    async def _keep(self, link: Link, on_ready: Callable[[], None] | None) -> None:
+        while isinstance(error := await value_of(link.catch_up()), BaseException):
+            self.lines.trouble = str(error).partition(";")[0]
+            await asyncio.sleep(TAKEOVER_PAUSE_SECONDS)
+        if link.is_leaving:  # it may run older code, which this worker's calls must not meet
+            return
+        self._link = link
+        if on_ready is not None:
+            on_ready()
+            return
+        self.lines.trouble = None
+        while isinstance(link, OwnerLink):
+            if self._is_following:
+                link.sync()  # readers of changes make no calls that would restart the mirror
+            await asyncio.sleep(SYNC_SECONDS)
+
+    async def close(self) -> None:
+        """Let commands in flight finish, end the sessions, and fail the blocked commands."""
+        self._is_closed = True
+        for answer in list(self._tasks):
+            answer.set(TryAgain(NOT_RUNNING))
+        if self.lines.trouble is None:
+            with contextlib.suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(self._answered(), FAREWELL_SECONDS_MAX)
+            for words in farewells(self._sender.sessions.close()):
+                self.submit(words, 0, False)
+            with contextlib.suppress(asyncio.TimeoutError):  # sessions also expire on their own
+                await asyncio.wait_for(self._answered(), FAREWELL_SECONDS_MAX)
+        self.use(None)
+
+    async def _answered(self) -> None:
+        while not all(call.operation.kind.waits for call in list(self._sender.calls)):
+            self.lines.read_all()  # their own loops may be waiting for this shutdown
+            await asyncio.sleep(POLL_SECONDS)

@@ -1,0 +1,260 @@
+"""Arguments, keywords, answers, exceptions, waiting and cancelling are the same in every way."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import enum
+import random
+import re
+import traceback
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import pytest
+
+from pyraft_fast import Machine, Node, read, write
+from pyraft_fast.client import AsyncClient, Client
+from pyraft_fast.errors import CommandError, HandlerError
+from pyraft_fast.testing import Cluster
+from tests.e2e.cluster import WAIT_SECONDS, free_port
+from tests.support.samples import sample
+from tests.unit.client.ways import second_worker
+from tests.unit.machines.programs import kinds, scope
+from tests.unit.server.fake import eventually
+
+pytestmark = pytest.mark.filterwarnings("ignore::pyraft_fast.testing.NotCompared")
+
+
+class Reason(enum.Enum):
+    TAKEN = "taken"
+
+
+@dataclass
+class User:
+    name: str
+
+
+class Conflict(Exception):
+    def __init__(self, reason, others):
+        super().__init__(reason)
+        self.reason, self.others = reason, others
+
+
+def refuse(name):
+    try:
+        {}[name]
+    except KeyError as error:
+        raise Conflict(Reason.TAKEN, {"first": [User(name)]}) from error
+
+
+class Blog(Machine):
+    jobs: list[str]
+
+    @read
+    def listing(self, tag: str | None = None, author: str | None = None, limit: int = 20) -> str:
+        return repr((tag, author, limit))
+
+    @write
+    def flag(self, value: bool | int | float | str | None, *, note: Any = None) -> str:
+        return repr((value, note))
+
+    @write
+    def register(self, name: str) -> None:
+        refuse(name)
+
+    @read
+    def check(self, name: str) -> None:
+        refuse(name)
+
+    @write
+    def offer(self, job: str) -> None:
+        self.jobs.append(job)
+
+    @write(waits=True)
+    def take(self, seconds: float | None = None) -> str | None:
+        if not self.jobs:
+            self.wait(seconds)
+        return self.jobs.pop(0)
+
+    @read
+    def queued(self) -> list[str]:
+        return self.jobs
+
+
+def draw_echoes(count):
+    """A machine with a write and a read for each of `count` types, and values of those types."""
+    rng = random.Random(1)
+    drawing, types = kinds.Kinds(rng), []
+    for _ in range(count):
+        drawing._favourites = rng.sample([*kinds.SIMPLE], 5)
+        types.append(drawing.any(rng.randint(0, 3)))
+    source = kinds.declarations(kinds.Changes(), *types) + "class Echoes(Machine):\n"
+    for at, kind in enumerate(types):
+        for how in ("write", "read"):
+            source += f"    @{how}\n    def {how}{at}(self, value: {kind.text}) -> {kind.text}:\n"
+            source += "        return value\n"
+    names = scope.load(re.sub(f"{kinds.OLD}.*|{kinds.NEW}", "", source))
+    values = [[eval(kinds.value(rng, kind), names) for _ in range(3)] for kind in types]
+    return names["Echoes"], values
+
+
+Echoes, VALUES = draw_echoes(len(sample(25, range(150))))
+MACHINES = [Blog, Echoes]
+
+
+@dataclass
+class Places:
+    leader: Node
+    follower: Node
+    worker: Node  # of the follower's server
+    simulated: Cluster
+
+
+@pytest.fixture(scope="module")
+def places(tmp_path_factory):
+    members = {nid: f"127.0.0.1:{free_port()}" for nid in "12"}
+    with contextlib.ExitStack() as stack:
+        nodes = []
+        for nid, addr in members.items():
+            folder = tmp_path_factory.mktemp(nid)
+            node = Node(nid, addr, members, folder=folder, machines=MACHINES, priority=3 - int(nid))
+            node.is_shared = True
+            node.start()
+            stack.callback(node.__exit__)
+            nodes.append(node)
+        eventually(lambda: nodes[0].is_leader)
+        for node in nodes:
+            node.wait_ready(WAIT_SECONDS)
+        worker = stack.enter_context(second_worker(nodes[1]))
+        yield Places(*nodes, worker, stack.enter_context(Cluster(*MACHINES, nodes=1)))
+
+
+class InThreads:
+    """Blocking calls, which a test can await."""
+
+    def __init__(self, calls):
+        self._calls = calls
+
+    def __getattr__(self, name):
+        return partial(asyncio.to_thread, getattr(self._calls, name))
+
+
+NODES = {
+    "leader": lambda places: places.leader,
+    "follower": lambda places: places.follower,
+    "worker": lambda places: places.worker,
+    "retrying": lambda places: places.leader.retrying(),
+    "retrying-worker": lambda places: places.worker.retrying(),
+    "test-cluster": lambda places: places.simulated.node,
+}
+AWAITED = [*NODES, "client"]
+WAYS = [*AWAITED, *(f"{way}-thread" for way in AWAITED if way != "test-cluster")]
+
+
+def run(places, way, machine, test):
+    """Run a coroutine function with the machine's commands, as they are called in that way."""
+
+    async def main():
+        if way == "client":
+            async with AsyncClient(places.follower.addr) as client:
+                return await test(client[machine])
+        if way == "client-thread":
+            with Client(places.follower.addr) as client:
+                return await test(InThreads(client[machine]))
+        node = NODES[way.removesuffix("-thread")](places)
+        return await test(InThreads(node.sync[machine]) if "thread" in way else node[machine])
+
+    return asyncio.run(asyncio.wait_for(main(), WAIT_SECONDS))
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_generated_values_come_back_as_they_went_in(places, way):
+    async def test(echoes):
+        for at, values in enumerate(VALUES):
+            for value in values:
+                for how in ("write", "read"):
+                    answer = await getattr(echoes, f"{how}{at}")(value)
+                    assert scope.exactly(answer) == scope.exactly(value), f"{how}{at}"
+
+    run(places, way, Echoes, test)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_any_keyword_may_be_left_out(places, way):
+    async def test(blog):
+        assert await blog.listing(author="ann") == "(None, 'ann', 20)"
+        assert await blog.listing(limit=5) == "(None, None, 5)"
+
+    run(places, way, Blog, test)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_no_argument_turns_into_text(places, way):
+    async def test(blog):
+        for value in (False, 0, 5, 2.5, "5", "null", None):
+            assert await blog.flag(value) == repr((value, None))
+        for note in ({"a": 1}, 2.5, b"\xff", '{"a": 1}'):
+            assert await blog.flag(1, note=note) == repr((1, note))
+        with pytest.raises(CommandError, match=r"blog\.listing: .*tag"):
+            await blog.listing(5)
+
+    run(places, way, Blog, test)
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("name", ["register", "check"])
+def test_an_exception_brings_its_objects_and_its_traceback(places, way, name):
+    async def test(blog):
+        with pytest.raises(Conflict) as raised:
+            await getattr(blog, name)("ann")
+        return raised.value
+
+    error = run(places, way, Blog, test)
+    assert isinstance(error, HandlerError) and error.args == (Reason.TAKEN,)
+    assert (error.reason, error.others) == (Reason.TAKEN, {"first": [User("ann")]})
+    printed = "".join(traceback.format_exception(error))
+    assert "raise Conflict(Reason.TAKEN" in printed and "KeyError: 'ann'" in printed
+
+
+def waiting_calls(places, way):
+    node = places.follower
+    if way == "test-cluster":
+        places.simulated.settle()
+        node = places.simulated.node
+    elif way.removesuffix("-thread") in ("leader", "retrying"):
+        node = places.leader
+    return node.engine._service.waits.count_parked()
+
+
+async def until(condition):
+    while not condition():
+        await asyncio.sleep(0.001)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_call_waits_for_a_job_or_for_its_time(places, way):
+    async def test(blog):
+        assert await blog.take(0.01) is None
+        taking = asyncio.ensure_future(blog.take())
+        await until(lambda: waiting_calls(places, way))
+        assert await blog.queued() == [], "other calls pass the one that waits"
+        await blog.offer("job")
+        assert await taking == "job"
+
+    run(places, way, Blog, test)
+
+
+@pytest.mark.parametrize("way", AWAITED)
+def test_a_cancelled_call_takes_no_job(places, way):
+    async def test(blog):
+        taking = asyncio.ensure_future(blog.take())
+        await until(lambda: waiting_calls(places, way))
+        taking.cancel()
+        await until(lambda: not waiting_calls(places, way))
+        await blog.offer("job")
+        assert await blog.queued() == ["job"]
+        assert await blog.take() == "job"
+
+    run(places, way, Blog, test)
