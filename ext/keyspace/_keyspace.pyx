@@ -446,7 +446,8 @@ cdef class KeyTracker:
 cdef int refuse(object what) except -1:
     raise RuntimeError(
         f"only a handler that writes (flag 'we') may change data, or the nodes would differ: "
-        f"{shown(what)}; send a command instead, as in node.request('set', key, value)"
+        f"{shown(what)}. Give the handler that flag; from a thread, task or callback, "
+        "send a command instead, as in node.request_async('set', key, value)"
     )
 
 

@@ -29,7 +29,7 @@ _LOST = -1
 def tick(raft: RaftState) -> None:
     """Advance the election timer of a node that is not the leader."""
     raft.election_elapsed += 1
-    raft.reads.expire(raft.ticks - raft.config.election_ticks_max)
+    raft.reads.expire(raft, raft.ticks - raft.config.election_ticks_max)
     if _is_alone(raft):
         campaign(raft, is_transfer=False)  # nobody else to wait for
     elif raft.election_elapsed >= raft.election_timeout and raft.ticks >= raft.lease.vote_hold:

@@ -31,6 +31,7 @@ from pyraft_fast._raft.messages import READ, READ_REPLY
 from pyraft_fast._raft.work import ReadState, read_state
 
 ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next round
+REQUESTS_MAX: Final = 4  # that a follower sends for the same reads
 LEASE_WANTED_TICKS: Final = 1000  # how long a lease stays published after a read asked for it
 
 
@@ -84,9 +85,11 @@ def _round(number: int, commit: int, clock_ms: int, asks: list[tuple[str, int, i
 class _Bundle:
     """Local reads that were sent to the leader together."""
 
-    def __init__(self, tick: int, contexts: list[int]) -> None:
-        self.tick = tick
+    def __init__(self, contexts: list[int], by_lease: bool) -> None:
         self.contexts = contexts
+        self.by_lease = by_lease
+        self.tick = 0  # of the last request
+        self.requests = 0
 
 
 class Reads:
@@ -257,9 +260,14 @@ class Reads:
             self.failed += contexts
             return
         self._bundle_number += 1
-        self._bundles[self._bundle_number] = _Bundle(raft.ticks, contexts)
+        self._request(raft, self._bundle_number, _Bundle(contexts, by_lease))
+
+    def _request(self, raft: BaseState, number: int, bundle: _Bundle) -> None:
+        bundle.tick = raft.ticks
+        bundle.requests += 1
+        self._bundles[number] = bundle
         request = compose(raft, READ, raft.leader, raft.known.get(raft.leader, 0))
-        request.flag, request.context = by_lease, self._bundle_number
+        request.flag, request.context = bundle.by_lease, number
         raft.send_now.append(request)
 
     def on_reply(self, message: Message) -> None:
@@ -282,13 +290,21 @@ class Reads:
             elif message.context in self._bundles:
                 self.postponed.append(message)
 
-    def expire(self, before_tick: int) -> None:
-        """Fail bundles sent before `before_tick`, whose request or reply may have been lost."""
+    def expire(self, raft: BaseState, before_tick: int) -> None:
+        """Repeat the requests sent before `before_tick`, which may have been lost, or give up.
+
+        A bundle keeps its number, so a late answer counts too. On a link whose queue is longer
+        than the timeout, all answers are late.
+        """
         while self._bundles:
             number = next(iter(self._bundles))
             if self._bundles[number].tick >= before_tick:
                 return
-            self.failed += self._bundles.pop(number).contexts
+            bundle = self._bundles.pop(number)
+            if raft.leader and bundle.requests < REQUESTS_MAX:
+                self._request(raft, number, bundle)
+            else:
+                self.failed += bundle.contexts
 
     # Any role
 

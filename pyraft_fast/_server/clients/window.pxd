@@ -6,7 +6,6 @@ from pyraft_fast._server.writes.propose cimport Proposer
 
 cdef Bounds bounds
 cdef long long PLAIN_WEIGHT_BYTES, PROGRAM_WEIGHT_BYTES
-cdef double QUEUE_SECONDS
 
 
 @cython.final
@@ -20,6 +19,6 @@ cdef class Window:
     cdef bint is_full(self, long long answered, long long waiting) except -1
     @cython.locals(
         count=cython.longlong, left_bytes=cython.longlong, now_ns=cython.longlong,
-        period_seconds=double, decay=double,
+        decay=double,
     )
     cdef _update(self, long long answered, long long waiting)

@@ -18,7 +18,6 @@ from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.writes.propose import Proposer
 
-QUEUE_SECONDS: Final = 0.05
 PLAIN_WEIGHT_BYTES: Final = 128
 PROGRAM_WEIGHT_BYTES: Final = 64 * 1024  # of a handler, a script or a call to a machine
 
@@ -55,7 +54,6 @@ class Window:
         count = answered - self._answered
         left_bytes = self._flight_bytes * waiting // (waiting + count) if waiting else 0
         now_ns = self._steady_ns()
-        period_seconds = QUEUE_SECONDS + 2 * self._proposer.round_trip_seconds
-        decay = exp((self._updated_ns - now_ns) / 1e9 / period_seconds)
+        decay = exp((self._updated_ns - now_ns) / 1e9 / self._proposer.period_seconds())
         self._credit_bytes = int((self._credit_bytes + self._flight_bytes - left_bytes) * decay)
         self._flight_bytes, self._answered, self._updated_ns = left_bytes, answered, now_ns

@@ -47,6 +47,8 @@ cdef class Proposer:
     cdef readonly double round_trip_seconds
     cdef bint _has_round_trip, _has_progressed, _has_timed_out
     cdef readonly long long added_bytes
+    cdef long long _credit_bytes
+    cdef double _credit_at
     cdef public object _resent_after
     cdef object _shortcut
     cdef bint _was_lone
@@ -79,6 +81,8 @@ cdef class Proposer:
     cdef bint _may_grow(self, OpenBatch batch) except -1
     @cython.locals(under_way=Py_ssize_t)
     cdef bint _has_space(self, OpenBatch batch) except -1
+    cdef bint _fits_window(self, long long nbytes) except -1
+    cpdef double period_seconds(self)
     cdef _close(self)
     cdef OpenBatch _fresh(self)
     cdef _send_unsent(self)

@@ -22,6 +22,7 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterable
 from itertools import islice
+from math import exp
 from typing import Any, Final
 
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
@@ -58,6 +59,7 @@ STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new co
 GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
 UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
 BATCH_CALLS_MAX: Final = 64  # to machines; if one item that they saw expires, all run again
+QUEUE_SECONDS: Final = 0.05  # that commands may wait behind those in flight, besides the distance
 TIMED_ONE_IN: Final = 8  # batches; a power of two
 ROUND_TRIP_SECONDS_MAX: Final = 0.5  # a commit that takes longer was held up by more than distance
 
@@ -106,6 +108,7 @@ class Proposer:
         self._timed_at = 0.0  # the loop's time of its first command
         self.round_trip_seconds = 0.0  # the quickest of those commits under this leader
         self._has_round_trip = False
+        self._credit_bytes, self._credit_at = 0, 0.0  # recently applied; it decays
         self.added_bytes = 0  # of all writes so far
         self._has_progressed = False  # a batch was applied since the last sweep
         self._has_timed_out = False  # and no batch has been applied since
@@ -383,8 +386,25 @@ class Proposer:
             and self._sent.size < self.batches_max
             # Each pauses the stage, so gather more.
             and not (self._returned_number and self._sent.size)
-            and (not under_way or under_way + batch.nbytes <= self.bytes_max)
+            and (not under_way or self._fits_window(under_way + batch.nbytes))
         )
+
+    def _fits_window(self, nbytes: int) -> bool:
+        """Whether this much may be in flight: what was applied lately, and a little more.
+
+        At 5 MB/s, 30 values of 1 MB would fill the link for 6 s. This node's acknowledgements and
+        reads would wait behind them, so that nothing is applied and all of them time out.
+        """
+        if nbytes <= bounds.window_bytes_min:
+            return True
+        now = self._time()
+        decay = exp((self._credit_at - now) / self.period_seconds())
+        self._credit_bytes, self._credit_at = int(self._credit_bytes * decay), now
+        return nbytes <= min(bounds.window_bytes_min + self._credit_bytes, self.bytes_max)
+
+    def period_seconds(self) -> float:
+        """How much work, in seconds, a window lets be in flight."""
+        return QUEUE_SECONDS + 2 * self.round_trip_seconds
 
     def _close(self) -> None:
         batch = self._fresh()
@@ -576,7 +596,8 @@ class Proposer:
         if batch.number == self._timed:
             self._end_timing()
         self._has_progressed, self._has_timed_out = True, False
-        if self._unsent.size or self.full or (self._returned_number and self.open.ops):
+        if self._unsent.size or self.full or self.open.ops:
+            self._credit_bytes += batch.nbytes
             self._schedule()
         if number > self._returned_number:
             self._returned_number = 0

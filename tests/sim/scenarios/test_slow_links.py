@@ -12,6 +12,7 @@ from pyraft_fast._consensus import disk_space
 from pyraft_fast._consensus.transport import snapshots
 from pyraft_fast._consensus.transport.silence import SILENT_SECONDS
 from pyraft_fast._limits import ANSWER_SECONDS_MAX
+from pyraft_fast._server.bounds import bounds
 from tests.sim.cluster import Cluster
 
 SPEED = 25_000  # bytes per second
@@ -95,3 +96,16 @@ def test_an_observer_behind_a_full_link_waits_and_leaves_the_leader_alone():
         assert reply.seconds > ANSWER_SECONDS_MAX
         cluster.run(1)
         assert cluster.leader().info["term"] == term
+
+
+def test_many_clients_of_a_distant_follower_wait_for_its_link():
+    with Cluster() as cluster, pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr(bounds, "window_bytes_min", SPEED // 2)
+        monkeypatch.setattr(bounds, "batch_bytes_soft", SPEED // 5)
+        far = cluster.follower()
+        clients = [cluster.client(far) for _ in range(31)]
+        slow_down(cluster, far)
+        writes = [client.send("set", "key", "v" * (SPEED // 5)) for client in clients[1:]]
+        assert clients[0].call("get", "other") is None
+        assert [reply.result() for reply in writes] == ["OK"] * 30
+        assert max(reply.seconds for reply in writes) > 2 * ANSWER_SECONDS_MAX

@@ -7,7 +7,7 @@ import pytest
 from pyraft_fast._native._entry import KIND_COMMANDS
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.reads import NO_LEASE, ROUNDS_MAX
+from pyraft_fast._raft.reads import NO_LEASE, REQUESTS_MAX, ROUNDS_MAX
 from pyraft_fast._raft.work import ReadState, Role
 from tests.unit.raft.cluster import Cluster, Node
 from tests.unit.raft.single import (
@@ -346,15 +346,31 @@ def test_6_4_a_follower_whose_leader_changes_fails_what_it_asked() -> None:
     assert obey(raft).failed_reads == [3]
 
 
-def test_6_4_a_question_without_an_answer_fails_in_time() -> None:
+def unanswered(timeouts: int) -> tuple[Raft, list[Message], list[int]]:
+    """A follower that has asked for a read index, its requests, and the reads that have failed."""
     raft = raft_of(term=1)
     raft.step(message(MessageKind.HEARTBEAT, "2", 1))
     raft.read(3)
-    assert not obey(raft).failed_reads
-    for _ in range(CONFIG.election_ticks_max + 2):
+    requests, failed = [], []
+    for _ in range(timeouts * (CONFIG.election_ticks_max + 1) + 1):
+        work = obey(raft)
+        requests += [one for one in work.send_now if one.kind == MessageKind.READ]
+        failed += work.failed_reads
         raft.step(message(MessageKind.HEARTBEAT, "2", 1))
         tick(raft)
-    assert obey(raft).failed_reads == [3]
+    return raft, requests, failed
+
+
+def test_6_4_a_question_without_an_answer_is_repeated_and_fails_in_time() -> None:
+    _, requests, failed = unanswered(REQUESTS_MAX)
+    assert (len(requests), failed) == (REQUESTS_MAX, [3])
+
+
+def test_6_4_a_late_answer_counts() -> None:
+    raft, requests, failed = unanswered(2)
+    assert (len(requests), failed) == (3, [])
+    raft.step(message(MessageKind.READ_REPLY, "2", 1, flag=True, context=requests[0].context))
+    assert [read.context for read in obey(raft).reads] == [3]
 
 
 def test_6_4_a_follower_refuses_to_give_a_read_index() -> None:

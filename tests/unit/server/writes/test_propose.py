@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import _limits
+from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.dispatch.rounds import read_group
@@ -177,10 +178,11 @@ def test_a_batch_grows_to_no_more_commands_than_an_entry_may_have() -> None:
     assert bench.pipe.counts == [_limits.BATCH_COMMANDS_SOFT - 2, 5]
 
 
-def test_bytes_in_flight_are_bounded_but_a_lone_batch_is_always_sent() -> None:
+def test_bytes_in_flight_are_bounded_but_a_lone_batch_is_always_sent(monkeypatch) -> None:
     bench = Bench()
     proposer = bench.proposer
     size = _limits.BATCH_BYTES_SOFT  # closes a batch
+    monkeypatch.setattr(bounds, "window_bytes_min", size * 5 // 2)
     proposer.bytes_max = size * 5 // 2
     for _ in range(4):
         proposer.write(Origin(), ["SET", "key", "x" * size], 0)
