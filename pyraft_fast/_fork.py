@@ -12,6 +12,7 @@ replaced if it falls asleep instead. Callers limit how long it may hang later.
 from __future__ import annotations
 
 import contextlib
+import gc
 import os
 import signal
 import time
@@ -20,12 +21,13 @@ from functools import partial
 from typing import Final
 
 from pyraft_fast._native._forking import bare_fork, probe_malloc, wait_readable
-from pyraft_fast._platform import DESCRIPTORS, has_default_policy, set_batch
+from pyraft_fast._platform import DESCRIPTORS, has_default_policy, outlive_parent, set_batch
 
 NICENESS: Final = 5  # gives the child about a third of a contended CPU
 START_SECONDS_MAX: Final = 1.0  # to keep trying, and to wait for one child; nobody is served
 ASLEEP_SECONDS_MAX: Final = 0.01  # for the first child; the tenth gets ten times as long
 POLL_MS: Final = 2
+OOM_SCORE: Final = "/proc/self/oom_score_adj"
 OOM_SCORE_MAX: Final = b"1000"
 
 
@@ -53,6 +55,26 @@ def fork_for_program() -> int:
         except BaseException:
             os._exit(1)
     return pid
+
+
+def fork_to_last() -> int:
+    """Like `fork_for_program`, for a child that is not expendable, and may outlive this process."""
+    is_collecting, score = gc.isenabled(), b"0"
+    with contextlib.suppress(OSError), open(OOM_SCORE, "rb", 0) as file:
+        score = file.read()
+    pid = fork_for_program()
+    if pid == 0:
+        outlive_parent()
+        _set_oom_score(score)
+        gc.freeze()  # the parent's garbage is the parent's to finalize
+        if is_collecting:
+            gc.enable()
+    return pid
+
+
+def _set_oom_score(score: bytes) -> None:
+    with contextlib.suppress(OSError), open(OOM_SCORE, "wb", 0) as file:
+        file.write(score)
 
 
 def _fork_checked(probe: Callable[[], None]) -> int:
@@ -104,8 +126,7 @@ def _fork_expendable(prepare: Callable[[], None]) -> int:
     try:
         pid = bare_fork()
         if pid == 0:
-            with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "wb", 0) as score:
-                score.write(OOM_SCORE_MAX)
+            _set_oom_score(OOM_SCORE_MAX)
             prepare()
     except BaseException:
         if os.getpid() != parent:  # or it would go on as a copy of the node

@@ -177,6 +177,12 @@ def signal_when_orphaned(number: int) -> Callable[[], object]:
     return partial(ctypes.CDLL(None).prctl, PR_SET_PDEATHSIG, number)
 
 
+def outlive_parent() -> None:
+    """Undo the rule that a child of `_fork` dies with its parent."""
+    if IS_LINUX:
+        signal_when_orphaned(0)()
+
+
 _pipe_to_children: Final = cache(os.pipe)  # we write nothing, and our end closes when we die
 
 

@@ -105,7 +105,7 @@ VARIABLES = {
 # The sections of --help, and how the flags in each begin. The last one takes all other flags.
 SECTIONS = {
     "the node and its cluster": ("-i", "-a", "-e", "-o", "-l", "--dir", "--bind", "--expect",
-                                 "--observer", "--replace-", "--config"),
+                                 "--observer", "--dedicated", "--replace-", "--config"),
     "consistency and timing": ("--reads", "--fsync", "--digests", "--heartbeat-", "--election-",
                                "--log-max"),
     "clients and memory": ("--timeout", "--max", "--client-", "--proto-", "--notify-",

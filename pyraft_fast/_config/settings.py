@@ -534,6 +534,12 @@ class Settings:
         "hold all data and serve clients, but never vote or count towards a majority",
         default=False,
     )
+    dedicated: bool = _setting(
+        "--dedicated",
+        "in a web server, run the node in a process of its own, so that a busy worker cannot slow "
+        "it down; no worker has node.data then",
+        default=False,
+    )
     priority: int = _setting(
         "--priority N",
         "leadership moves to the voter with the highest that can take writes; with 0, a node "

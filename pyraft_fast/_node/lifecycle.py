@@ -181,12 +181,13 @@ class Lifecycle(DataView):
                 f"nothing calls {', '.join(unused)} of pyraft here, since Raft runs in another "
                 "process; use callbacks such as on_leader"
             )
-        is_shared = self.is_shared and self.engine.uses_folder
+        is_shared = (self.is_shared or self.settings.dedicated) and self.engine.uses_folder
         run = self._this_run = _Run()
         if is_shared:
             run.sharing = SharedNode(
-                self, self._sender, self._serve, self._hand_over, run.has_started
-            )
+                self, self._sender, self._serve, self._hand_over, run.has_started,
+                self._serve_forked,
+            )  # fmt: skip
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()
@@ -231,6 +232,18 @@ class Lifecycle(DataView):
             self.shutdown()
             raise
         self._supervisor.start()
+
+    def _serve_forked(self, prepare: Callable[[], None]) -> None:
+        """Run the node in a dedicated process, which has none of the worker's threads or loops."""
+        run = self._this_run = _Run(self._this_run.sharing)
+        self.shutdown_event, self._stopped = threading.Event(), threading.Event()
+        self._shutdown_lock = threading.RLock()
+        self._supervisor.loop = None
+        try:
+            prepare()
+            self._serve()
+        finally:
+            run.has_started.set()
 
     def _stop_serving(self, withdraw: Callable[[], None]) -> None:
         """Undo `_serve`. `withdraw` is called once our tasks and services need the node no more."""

@@ -172,7 +172,7 @@ def socket_name(nid: str) -> str:
 
 def calls_socket_name(nid: str) -> str:
     """The name of the socket for those workers' commands."""
-    return socket_name(nid).removesuffix(".sock") + ".call"
+    return socket_name(nid).removesuffix(".sock") + ".work"
 
 
 def recover_marks(nid: str) -> tuple[str, str]:

@@ -41,6 +41,7 @@ class Owner:
         self.resign, self.code, self.hand_over = resign, code, hand_over
         self.clients: set[ClientChannel] = set()
         self.is_leaving = False
+        self._needs_clients = False
         self.successor: CodeStamp | None = None  # the newer code to which the node moves
         self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
@@ -58,6 +59,18 @@ class Owner:
                 if client.has_space.is_set():
                     client.send(data)
             self._timer = asyncio.get_running_loop().call_later(STATUS_SECONDS, self.report)
+
+    def end_with_clients(self) -> None:
+        """Stop the node as soon as no client uses it."""
+        self._needs_clients = True
+        self.resign_if_unused()
+
+    def resign_if_unused(self) -> bool:
+        """Apply the rule of `end_with_clients`. Returns whether the node stops for that reason."""
+        is_unused = self._needs_clients and all(client.is_done for client in self.clients)
+        if is_unused:
+            self.resign()
+        return is_unused
 
     def leave(self) -> None:
         """Tell the clients that the errors from now on are worth a retry with the next owner."""
@@ -88,6 +101,7 @@ class ClientChannel(Channel):
         self._owner = owner
         self._follower: Follower | None = None
         self._code = owner.code
+        self.is_done = False  # it has said goodbye
 
     def announce_leave(self) -> None:
         """Tell the client that the node stops, and whether another one has newer code."""
@@ -108,6 +122,7 @@ class ClientChannel(Channel):
         self._owner.clients.discard(self)
         if self._follower is not None:
             self._follower.close()
+        self._owner.resign_if_unused()
 
     def on_hello(self, files: dict[str, str], taken_at: float) -> None:
         owner, code = self._owner, CodeStamp(files, taken_at)
@@ -128,6 +143,12 @@ class ClientChannel(Channel):
     def on_sync(self, number: int) -> None:
         self._follower = self._follower or Follower(self._owner.journal, self)
         self._follower.sync(number)
+
+    def on_goodbye(self) -> None:
+        """The last worker stays until the node has stopped, since its container may end with it."""
+        self.is_done = True
+        if not self._owner.resign_if_unused():
+            self.transport.close()
 
     def on_resign(self) -> None:
         self._owner.resign()

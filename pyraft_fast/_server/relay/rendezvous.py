@@ -65,7 +65,9 @@ def dismiss(connection: socket.socket) -> None:
             continue
 
 
-def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
+def connect(
+    folder: str, nid: str, server_pid: int, seconds: float = GREETING_SECONDS
+) -> socket.socket | None:
     """Connect to the owner. Returns None unless it is another process of this server.
 
     Raises TimeoutError if the owner is too busy to say, and StartError if it is another user, is
@@ -73,7 +75,7 @@ def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
     """
     with contextlib.ExitStack() as undo:
         connection = undo.enter_context(socket.socket(socket.AF_UNIX))
-        connection.settimeout(GREETING_SECONDS)
+        connection.settimeout(seconds)
         try:
             with short_path(folder, socket_name(nid)) as path:
                 connection.connect(path)

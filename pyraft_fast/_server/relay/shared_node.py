@@ -6,6 +6,9 @@ the owner to end, and then races the other clients for the folder's lock.
 When a client has newer code, as after a reload, the owner's second thread stops the node and makes
 the process a client. An old worker may live on for long, for example while it serves a stream.
 
+With `dedicated`, the process that wins the lock forks the owner instead, and remains a client. That
+owner stops when its last client has gone, or has newer code.
+
 A forked child of a process that had started the node is a client from its first call on. It never
 takes over, since it has inherited the node in whatever state the fork found it.
 """
@@ -13,6 +16,7 @@ takes over, since it has inherited the node in whatever state the fork found it.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import os
 import socket
@@ -23,8 +27,8 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._calling.program import ProgramSender
-from pyraft_fast._ipc.loop import LoopThread
-from pyraft_fast._ipc.os_threads import wait_for_thread
+from pyraft_fast._ipc.loop import LoopThread, soon
+from pyraft_fast._ipc.os_threads import has_greenlets, wait_for_thread
 from pyraft_fast._platform import peer_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
@@ -33,17 +37,19 @@ from pyraft_fast._server.process.service import WorkerPort
 from pyraft_fast._server.relay import family, rendezvous
 from pyraft_fast._server.relay.channel import Channel, frame
 from pyraft_fast._server.relay.code_stamp import stamp_code
+from pyraft_fast._server.relay.dedicated import Launch
 from pyraft_fast._server.relay.journal import Journal
 from pyraft_fast._server.relay.links import LocalLink, OwnerLink
 from pyraft_fast._server.relay.owner import Owner
 from pyraft_fast._server.relay.remote import RemoteNode
 from pyraft_fast._storage.lock import LOCK_POLL_SECONDS, LOCK_SECONDS, lock_folder
 from pyraft_fast._storage.names import calls_socket_name, socket_name
-from pyraft_fast.errors import RaftException, StartError
+from pyraft_fast.errors import ConfigError, RaftException, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 
 BUSY_SECONDS_MAX: Final = 30.0  # that a starting process waits for the owner's greeting
+GOODBYE_SECONDS_MAX: Final = 30.0  # that the last worker waits for a dedicated node to stop
 PAUSE_SECONDS: Final = 0.1  # before a takeover: the whole server may be about to stop
 OUTDATED_SECONDS: Final = 3.0  # that processes with old code leave the lock to those with new code
 STARTS_MAX: Final = 3  # in a takeover; the last owner's ports may still be closing
@@ -61,22 +67,29 @@ class SharingHost(Host, Protocol):
     def shutdown(self) -> None:
         """Begin to stop the node in this process."""
 
+    def join(self) -> bool:
+        """Wait until it has stopped."""
+
 
 class SharedNode:
     """One run of a shared node, from `enter` to `close`.
 
     `serve` starts the node itself. `stop_serving` stops it, and calls its argument as soon as the
-    node's own tasks and services have ended.
+    node's own tasks and services have ended. `serve_forked` is `serve` for a new process, and
+    calls its argument first.
     """
 
     def __init__(
         self, node: SharingHost, sender: ProgramSender, serve: Callable[[], None],
         stop_serving: Callable[[Callable[[], None]], None], has_started: threading.Event,
+        serve_forked: Callable[[Callable[[], None]], None],
     ) -> None:  # fmt: skip
         self._node = node
         self._engine = node.engine
         self._sender = sender
         self._serve, self._stop_serving = serve, stop_serving
+        self._serve_forked = serve_forked
+        self._is_dedicated = node.engine.settings.dedicated
         self._code = stamp_code()
         self._folder = node.engine.settings.folder
         self._server_pid = family.server_pid()
@@ -120,9 +133,13 @@ class SharedNode:
 
         Raises StartError if another program has the folder.
         """
+        if self._is_dedicated and has_greenlets():
+            raise ConfigError("a dedicated node needs real threads; remove that setting, or gevent")
         startup.make_folder(self._folder)
         connection = self._find_at_start()
         self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
+        if connection is None and self._is_dedicated:
+            connection = self._launch()
         if connection is None:
             self._own()
         else:
@@ -178,6 +195,8 @@ class SharedNode:
             engine.worker_port = WorkerPort(for_calls, family.is_trusted)
             listener = self._listener = rendezvous.listen(self._folder, socket_name(node.nid))
         except OSError as error:
+            if self._is_dedicated:
+                raise StartError(f"cannot create a socket in {self._folder}: {error}") from None
             node.log_warn(
                 f"cannot create a socket in {self._folder}, so only one worker can run: {error}"
             )
@@ -190,9 +209,10 @@ class SharedNode:
             )
 
         self._is_outdated = Future(("outdated",))
-        hand_over = partial(self._is_outdated.set, True)
+        hand_over = node.shutdown if self._is_dedicated else partial(self._is_outdated.set, True)
         self._run(serve)
-        self._start_standby(self._hand_over, self._is_outdated)
+        if not self._is_dedicated:
+            self._start_standby(self._hand_over, self._is_outdated)
 
     def _start_standby(self, function: Callable[..., None], *given: object) -> None:
         name = f"pyraft-standby-{self._node.nid}"
@@ -251,6 +271,37 @@ class SharedNode:
         loop.call_soon_threadsafe(lambda: loop.create_task(run()))
         return done.get()
 
+    # A dedicated process
+
+    def _launch(self) -> socket.socket:
+        """Pass the lock to a new process, and connect to it. Raises StartError and ConfigError."""
+        # Our loop forks it, so that no change to the mirror is half done.
+        with contextlib.closing(self._run(Launch, self, self._lock_fd)) as launch:
+            launch.wait_started()
+            connection, nid = None, self._node.nid
+            with contextlib.suppress(TimeoutError):
+                connection = rendezvous.connect(
+                    self._folder, nid, self._server_pid, BUSY_SECONDS_MAX
+                )
+        if connection is None:
+            raise StartError(f"the new process of node {nid} does not answer")
+        os.close(self._lock_fd)
+        self._lock_fd = -1
+        return connection
+
+    def start_dedicated(self, lock_fd: int) -> None:
+        """See `dedicated.DedicatedNode`."""
+        self._is_child, self._engine.remote, self._lock_fd = False, None, lock_fd
+        self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
+        self._serve_forked(self._own)
+
+    def serve_workers(self) -> None:
+        """See `dedicated.DedicatedNode`."""
+        owner, thread = self._owner, self._thread
+        if owner is not None and thread is not None:  # otherwise it has stopped already
+            soon(thread.loop, owner.end_with_clients)
+        self._node.join()
+
     # As a client
 
     def _use_remote(self) -> RemoteNode:
@@ -286,8 +337,9 @@ class SharedNode:
             if connection is None:
                 with self._joining:
                     if not self._is_ending.is_set():
-                        self._take_over(remote)
-                return
+                        connection = self._take_over(remote)
+                if connection is None:
+                    return
 
     def _follow(self, remote: RemoteNode, connection: socket.socket) -> None:
         """Use this owner until it ends."""
@@ -318,21 +370,28 @@ class SharedNode:
             else:
                 self._node.shutdown()
 
-    def _take_over(self, remote: RemoteNode) -> None:
+    def _take_over(self, remote: RemoteNode) -> socket.socket | None:
+        """Start the node again. Returns the connection to it, if it is in a new process."""
         node = self._node
-        node.log_info(f"process {os.getpid()} takes over the node")
-        self._own()
+        if self._is_dedicated:
+            node.log_info(f"process {os.getpid()} starts a new process for the node")
+        else:
+            node.log_info(f"process {os.getpid()} takes over the node")
+            self._own()
         for left in reversed(range(STARTS_MAX)):
             try:
+                if self._is_dedicated:
+                    return self._launch()
                 self._serve()
                 break
             except RaftException as error:
                 if not left:
                     node.fail(str(error), 1)
                 if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
-                    return
+                    return None
         self._local = LocalLink(self._engine)
         self._run(remote.use, self._local, self._step_aside)
+        return None
 
     def _step_aside(self) -> None:
         """Our own node is ready, so new calls go to it directly."""
@@ -340,8 +399,14 @@ class SharedNode:
             self._engine.remote = None
 
     def _disconnect(self) -> None:
-        if self._link is not None and self._link.transport is not None:
-            self._link.transport.abort()
+        link = self._link
+        if link is None or link.transport is None:
+            return
+        if self._is_dedicated:
+            link.send(frame("goodbye"))
+            link.loop.call_later(GOODBYE_SECONDS_MAX, link.transport.abort)
+        else:
+            link.transport.abort()
 
     # Stopping
 

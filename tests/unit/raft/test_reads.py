@@ -348,7 +348,7 @@ def test_6_4_a_follower_whose_leader_changes_fails_what_it_asked() -> None:
 
 def unanswered(timeouts: int) -> tuple[Raft, list[Message], list[int]]:
     """A follower that has asked for a read index, its requests, and the reads that have failed."""
-    raft = raft_of(term=1)
+    raft = raft_of((1,), term=1, commit=1)
     raft.step(message(MessageKind.HEARTBEAT, "2", 1))
     raft.read(3)
     requests, failed = [], []
@@ -369,7 +369,8 @@ def test_6_4_a_question_without_an_answer_is_repeated_and_fails_in_time() -> Non
 def test_6_4_a_late_answer_counts() -> None:
     raft, requests, failed = unanswered(2)
     assert (len(requests), failed) == (3, [])
-    raft.step(message(MessageKind.READ_REPLY, "2", 1, flag=True, context=requests[0].context))
+    first = requests[0].context
+    raft.step(message(MessageKind.READ_REPLY, "2", 1, index=1, flag=True, context=first))
     assert [read.context for read in obey(raft).reads] == [3]
 
 
