@@ -15,7 +15,7 @@ from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.codecs import (
     Scalar,
 )
-from pyraft_fast.machines._values.equality import is_comparable, is_same
+from pyraft_fast.machines._values.equality import is_comparable, is_same, loses_zone
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import Purpose
@@ -30,8 +30,8 @@ class Foreign(Scalar):
     as by writing a password as asterisks. So each value is read back, and refused if it differs.
     """
 
-    def __init__(self, cls: Any, is_optional: bool = False) -> None:
-        super().__init__(str | None if is_optional else str)
+    def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
+        super().__init__(str | None if is_optional else str, place)
         self.cls, self.is_optional, self.is_foreign = cls, is_optional, True
         self._adapter = models.adapter(cls)
         # pydantic writes `Literal[Kind.SOLO]` as the member's value, but does not read that.
@@ -55,8 +55,8 @@ class Foreign(Scalar):
         if value is None and self.is_optional:
             return None
         if self._is_iterable and not purpose.is_legacy:
-            if not isinstance(value, list) and purpose.is_strict:
-                notices.warn_as_plain(type(value).__name__, "Iterable")
+            if not isinstance(value, list) and purpose.is_strict and purpose.warns:
+                notices.warn_as_plain(self.place, type(value).__name__, "Iterable")
             value = _listed(value)
         data = self._data_of(value, purpose)
         if purpose.is_legacy:
@@ -86,6 +86,8 @@ class Foreign(Scalar):
     def _check(self, value: Any, data: Any, purpose: Purpose) -> None:
         """Raise TypeError unless the data give the value back."""
         back = self.lift(plain(data), purpose)  # on a copy, which a validator may change
+        if purpose.warns and type(data) is not str and loses_zone(value, back):
+            notices.warn_zone_lost(self.place, "declare a list or a dict, which keep a ZoneInfo")
         if is_same(value, back):
             return
         if self._is_input_for(value, back, purpose):

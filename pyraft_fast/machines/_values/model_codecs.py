@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 from copy import deepcopy
 from functools import cached_property, reduce
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 from msgspec import inspect as kinds
@@ -23,8 +23,6 @@ from pyraft_fast.machines._values.codecs import (
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import INNER_ARGUMENT, SHOW, Purpose
 from pyraft_fast.machines._values.records import RecordField
-
-EXTRAS: Final = Anything()
 
 
 class PydanticCodec(RecordCodec):
@@ -79,6 +77,7 @@ class Model(PydanticCodec):
 
     def set_fields(self, fields: list[tuple[RecordField, Codec]]) -> None:
         super().set_fields(fields)
+        self._extras = Anything(notices.place_of(self.cls, "model_extra"))
         infos = models.fields_of(self.cls)
         self._placeholders: dict[int, Any] = {}  # by the position of the field
         for at, (field, codec) in enumerate(self.fields):
@@ -102,7 +101,7 @@ class Model(PydanticCodec):
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
         if value.model_extra:
-            data.update(EXTRAS.lower(value.model_extra, purpose))
+            data.update(self._extras.lower(value.model_extra, purpose))
         if purpose.is_call:
             data[GIVEN] = sorted(
                 self.stored_names.get(name, name) for name in value.model_fields_set

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import cache
 from typing import Any, Final
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 from pyraft_fast._loggers import get_logger
 
@@ -12,6 +12,30 @@ logger = get_logger(__name__)
 
 _WARNED: Final[WeakSet[Any]] = WeakSet()
 _UNDERIVED: Final[WeakSet[Any]] = WeakSet()
+_FIELDS: Final[WeakKeyDictionary[Any, dict[str, Place]]] = WeakKeyDictionary()
+
+
+class Place:
+    """Where a program declares a type: in a field, a parameter or a machine's attribute."""
+
+    def __init__(self, title: str) -> None:
+        self.title = title
+        self._reported: set[str] = set()
+
+    def warn_once(self, message: str, *args: object) -> None:
+        """Log a message under this place's title, unless it has had one with the same format."""
+        if message not in self._reported:
+            self._reported.add(message)
+            logger.warning("%s: %s", self.title, message % args)
+
+
+UNNAMED: Final = Place("a value")  # for the codecs that no annotation stands for
+
+
+def place_of(cls: Any, field: str) -> Place:
+    """The place of a record's field, which all types that contain the record share."""
+    places = _FIELDS.setdefault(cls, {})
+    return places.setdefault(field, Place(f"{cls.__name__}.{field}"))
 
 
 def warn_undeclared(cls: Any, names: set[Any]) -> None:
@@ -33,9 +57,11 @@ def warn_underived(cls: Any, error: Exception) -> None:
 
 
 @cache
-def warn_as_text(kind: str) -> None:
+def warn_as_text(place: Place, kind: str) -> None:
     """Report a value that becomes text. Programs may rely on `str` to spell out a UUID."""
-    logger.warning("a %s is stored where str is declared, and comes back as text", kind)
+    logger.warning(
+        "%s: a %s is stored where str is declared, and comes back as text", place.title, kind
+    )
 
 
 @cache
@@ -58,13 +84,30 @@ def warn_lacking(name: str) -> None:
     )  # fmt: skip
 
 
-@cache
-def warn_as_plain(kind: str, declared: str) -> None:
+def warn_as_plain(place: Place, kind: str, declared: str) -> None:
     """Report a value that fits its type, and comes back as plain data that do not equal it."""
-    logger.warning(
+    place.warn_once(
         "a %s is stored or sent where %s is declared, and comes back as plain data, such as a "
         "list, dict or string: declare its own type", kind, declared,
     )  # fmt: skip
+
+
+def warn_zone_lost(place: Place, advice: str) -> None:
+    """Report a time that keeps its instant, but no longer follows its zone into summer time."""
+    place.warn_once("a datetime loses its time zone, and keeps only its instant: %s", advice)
+
+
+def warn_if_rounded(place: Place, number: Any) -> None:
+    """Report an int or a Decimal that no float equals, where it is about to become one."""
+    try:
+        is_exact = float(number) == number or number != number
+    except (OverflowError, ValueError):  # such a number is refused
+        return
+    if not is_exact:
+        place.warn_once(
+            "a number is rounded, because float is declared: declare %s to keep all its digits",
+            type(number).__name__,
+        )
 
 
 @cache

@@ -29,6 +29,8 @@ class Purpose:
         self.is_converted = "converted" in rules  # parts of the value may be data already
         self.is_probe = "probe" in rules  # it ends before the first default factory would run
         self.is_legacy = "legacy" in rules  # below level 7: it stores and refuses just as 0.6 does
+        # It reports values that would change, unless it only tries an alternative of a union.
+        self.warns = (self.is_strict or self.is_call) and "trial" not in rules
         self.carrier: Any = None  # the `UnknownFields` that are told of each record
         self.takes_notes = "notes" in rules
         self.lacks_default = False  # a field was missing, and got its default
@@ -62,6 +64,8 @@ STORE_LIMITED: Final = Purpose("stored", "zones", "strict", "limits")
 LEGACY_ENCODE: Final = Purpose(*ENCODE.rules, "legacy")
 LEGACY_STORE: Final = Purpose(*STORE.rules, "legacy")
 LEGACY_STORE_LIMITED: Final = Purpose(*STORE_LIMITED.rules, "legacy")
+TRIAL: Final = Purpose(*STORE.rules, "trial")
+LEGACY_TRIAL: Final = Purpose(*LEGACY_STORE.rules, "trial")
 KEY: Final = Purpose("key")
 CALL: Final = Purpose("call", "zones")
 CALL_WITH_OFFSETS: Final = Purpose("call")

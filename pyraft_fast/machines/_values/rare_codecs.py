@@ -24,7 +24,7 @@ from pyraft_fast.machines._values.codecs import (
 from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import LEGACY_STORE, STORE, Purpose
+from pyraft_fast.machines._values.purpose import LEGACY_TRIAL, TRIAL, Purpose
 
 __all__ = ["Counts", "DefaultMap", "Deque", "Foreign", "Model", "Tagged", "factory_of"]
 
@@ -122,14 +122,14 @@ class Tagged(Choice):
             match value:
                 case [str(name), data] if name in self._alternatives:
                     return name, self._alternatives[name].lower(data, purpose)
-        name = self._best_name(value, LEGACY_STORE if purpose.is_legacy else STORE)
+        name = self._best_name(value, LEGACY_TRIAL if purpose.is_legacy else TRIAL)
         data = self._alternatives[name].lower(value, purpose)
         return data if purpose.is_shown else (name, data)
 
     def _best_name(self, value: Any, strictly: Purpose) -> str:
         """The alternative that gives a value back: with its class if possible, or else equal."""
         flaws: dict[str, tuple[bool, bool]] = {}
-        # `str` comes last for other values, because trying it warns that they come back as text.
+        # `str` comes last for other values, because it takes most of them as text.
         last = "" if isinstance(value, str) else "str"
         for name in sorted(self._alternatives, key=lambda name: name == last):
             codec = self._alternatives[name]

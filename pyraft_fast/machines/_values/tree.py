@@ -7,13 +7,13 @@ import operator
 import types
 import typing
 from collections import Counter, abc, defaultdict, deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial, reduce
 from typing import Annotated, Any, Final, get_args, get_origin
 
 import msgspec
 
-from pyraft_fast.machines._values import constraints, models, records, stored
+from pyraft_fast.machines._values import constraints, models, notices, records, stored
 from pyraft_fast.machines._values.codecs import (
     TAG,
     Anything,
@@ -42,7 +42,8 @@ class TreeBuilder:
     Without `has_checks` it ignores constraints. With `is_argument`, they include validators.
     """
 
-    def __init__(self, has_checks: bool, is_argument: bool) -> None:
+    def __init__(self, has_checks: bool, is_argument: bool, place: notices.Place) -> None:
+        self._place = place  # of the type that is being built
         self._has_checks, self._is_argument = has_checks, is_argument
         self._records: dict[Any, Codec] = {}
         self._owners: list[Any] = []  # the records around the type that is being built
@@ -59,7 +60,7 @@ class TreeBuilder:
         if origin is tuple and args and args[-1] is not Ellipsis:
             return TupleCodec([*map(self.build, args)])
         if origin in COLLECTIONS or origin is Counter:
-            return _collection(origin, self.build(args[0] if args else Any))
+            return _collection(origin, self.build(args[0] if args else Any), self._place)
         if origin in MAPPINGS:
             mapping = DefaultMap if origin is defaultdict else MapCodec
             return mapping(*map(self.build, args or (Any, Any)))
@@ -69,8 +70,18 @@ class TreeBuilder:
             return self._custom(hint, models.standard_type(origin))
         if hint is Any:  # our own records, such as `Timer`, mean it to hold plain data
             modules = [cls.__module__ for cls in self._owners]
-            return Anything(warns=not any(name.startswith("pyraft_fast.") for name in modules))
-        return _or_foreign(hint, partial(Scalar, hint))
+            is_ours = any(name.startswith("pyraft_fast.") for name in modules)
+            return Anything(self._place, warns=not is_ours)
+        return self._or_foreign(hint, partial(Scalar, hint, self._place))
+
+    def _or_foreign(self, hint: Any, make: Callable[[], Codec]) -> Codec:
+        """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""
+        try:
+            return make()
+        except TypeError:
+            with contextlib.suppress(TypeError):
+                return Foreign(hint, self._place)
+            raise
 
     def _checked(self, codec: Codec, check: Check | None, legacy: Check | None = None) -> Codec:
         """A codec with its check, and with the one from below level 7 if that differs."""
@@ -87,7 +98,10 @@ class TreeBuilder:
         if stored.among([*metadata])[1]:
             raise stored.misplaced()
         make = partial(self.build, hint)
-        codec = _or_foreign(constraints.annotate(hint, metadata), make) if metadata else make()
+        if metadata:
+            codec = self._or_foreign(constraints.annotate(hint, metadata), make)
+        else:
+            codec = make()
         if not self._has_checks:
             return codec
         self.has_validators |= self._is_argument and constraints.has_validator(limits)
@@ -109,8 +123,8 @@ class TreeBuilder:
 
     def _custom(self, hint: Any, standard: Any) -> Codec:
         if standard is None:
-            return Foreign(hint)
-        codec = Scalar(standard)
+            return Foreign(hint, self._place)
+        codec = Scalar(standard, self._place)
         codec.is_foreign = True
         if not (self._is_argument and self._has_checks):
             return codec
@@ -126,7 +140,7 @@ class TreeBuilder:
             if key not in self._records:
                 # A model's serializers may write a field whose class nobody knows.
                 may_write = models.is_model(cls) and models.has_serializers(cls)
-                self._records[key] = _or_foreign(hint, make) if may_write else make()
+                self._records[key] = self._or_foreign(hint, make) if may_write else make()
             return self._checked(self._records[key], constraints.attrs_check(cls))
         finally:
             self._has_checks = had_checks
@@ -144,19 +158,29 @@ class TreeBuilder:
         hints, infos, fields = records.hints_of(hint), models.fields_of(cls), []
         for field in records.slots_of(cls):
             name, info = field.name, infos.get(field.name)
-            if info is None:
-                own, how = stored.split(records.underlying(hints[name]))
-                inner = self.build(own if how else hints[name])
-            else:  # pydantic keeps the `Annotated` of a field apart, and does not check a default
-                metadata, how = stored.among(info.metadata)
-                limits = () if constraints.is_converted(cls, name, info) else metadata
-                inner = self._annotated(info.annotation, metadata, limits, info.default)
+            with self._at(notices.place_of(cls, name)):
+                if info is None:
+                    own, how = stored.split(records.underlying(hints[name]))
+                    inner = self.build(own if how else hints[name])
+                else:  # pydantic keeps a field's `Annotated` apart, and does not check a default
+                    metadata, how = stored.among(info.metadata)
+                    limits = () if constraints.is_converted(cls, name, info) else metadata
+                    inner = self._annotated(info.annotation, metadata, limits, info.default)
             fields.append((field.stored_as(how), inner))
         if len({field.stored_name for field, _ in fields}) < len(fields):
             raise ValueError(f"two fields of {cls.__name__} are stored under the same name")
         codec.set_fields(fields)
         codec.is_recursive = any(codec in child.walk(set()) for child in codec.children())
         return codec
+
+    @contextlib.contextmanager
+    def _at(self, place: notices.Place) -> Iterator[None]:
+        """Let the codecs that are built meanwhile name this place in their warnings."""
+        outer, self._place = self._place, place
+        try:
+            yield
+        finally:
+            self._place = outer
 
     def _union(self, given: list[Any]) -> Codec:
         hints, hows = zip(*map(stored.split, given), strict=True)
@@ -165,7 +189,7 @@ class TreeBuilder:
             member.bare: how.name for member, how in zip(members, hows, strict=True) if how
         }  # fmt: skip
         try:
-            union = _merged([member.bare for member in members], names)
+            union = _merged([member.bare for member in members], names, self._place)
             tags = getattr(union, "tags", {})
             if any(tags.get(member) != {TAG: name} for member, name in names.items()):
                 raise stored.misplaced()
@@ -176,13 +200,13 @@ class TreeBuilder:
         return self._checked(union, check, legacy)
 
 
-def _collection(origin: Any, item: Codec) -> Codec:
+def _collection(origin: Any, item: Codec, place: notices.Place) -> Codec:
     if origin is deque:
         return Deque(item)
     if origin is Counter:
         return Counts(item)
     is_abstract = origin in (abc.Sequence, abc.MutableSequence, abc.Collection)
-    return ItemsCodec(COLLECTIONS[origin], item, is_abstract)
+    return ItemsCodec(COLLECTIONS[origin], item, place if is_abstract else None)
 
 
 def _tagged(hints: list[Any], members: list[Codec], names: dict[Codec, Any]) -> Codec:
@@ -209,17 +233,7 @@ def _unchecked(value: Any) -> Any:
     return value
 
 
-def _or_foreign(hint: Any, make: Callable[[], Codec]) -> Codec:
-    """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""
-    try:
-        return make()
-    except TypeError:
-        with contextlib.suppress(TypeError):
-            return Foreign(hint)
-        raise
-
-
-def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
+def _merged(given: list[Codec], names: dict[Codec, Any], place: notices.Place) -> Codec:
     """One codec for the alternatives of a union. Raises TypeError if they look alike."""
     flat: list[Any] = [member for codec in given for member in getattr(codec, "members", [codec])]
     scalars = [member for member in flat if isinstance(member, Scalar)]
@@ -232,9 +246,9 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
         others = len([hint for hint in hints if hint is not type(None)]) - 1
         if others or (members and not foreign[0].is_text):
             raise TypeError("pydantic's data cannot be told from the other alternatives")
-        members.append(Foreign(foreign[0].cls, len(hints) > 1 or foreign[0].is_optional))
+        members.append(Foreign(foreign[0].cls, place, len(hints) > 1 or foreign[0].is_optional))
     elif hints:
-        members.append(Scalar(reduce(operator.or_, hints)))
+        members.append(Scalar(reduce(operator.or_, hints), place))
         members[-1].is_foreign = any(scalar.is_foreign for scalar in scalars)
     if len(members) == 1:
         return members[0]

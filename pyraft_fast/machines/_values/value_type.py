@@ -10,6 +10,7 @@ for a value that has parts. Each conversion is one pass of the type's codec.
 from __future__ import annotations
 
 from contextlib import suppress
+from decimal import Decimal
 from enum import Enum
 from typing import Any, Final
 
@@ -20,7 +21,7 @@ from pyraft_fast._commands.state.copies import Unshared
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._keyspace import storable
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines._values import leaves, plain, tree
+from pyraft_fast.machines._values import leaves, notices, plain, tree
 from pyraft_fast.machines._values.codecs import escape_null, mistakes_none, unescape_null
 from pyraft_fast.machines._values.messages import explained, title_of
 from pyraft_fast.machines._values.plain import decode, encode
@@ -57,7 +58,7 @@ SIMPLE: Final = frozenset({str, int, float, bool, bytes})
 class ValueType:
     """Reads, stores and answers the values of one type.
 
-    `where` names the place in the program that uses it, for errors.
+    `where` names the place in the program that uses it, for errors and warnings.
     `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
     `annotated` is `kind` with its constraints, for the state or, `is_argument`, a parameter.
     """
@@ -66,7 +67,7 @@ class ValueType:
         self, kind: Any, where: str, declared: Any = None, annotated: Any = None,
         is_argument: bool = False,
     ) -> None:  # fmt: skip
-        builder = tree.TreeBuilder(annotated is not None, is_argument)
+        builder = tree.TreeBuilder(annotated is not None, is_argument, notices.Place(where))
         try:
             self.root = builder.build(kind if annotated is None else annotated)
         except (TypeError, NameError, ValueError) as error:
@@ -262,6 +263,8 @@ class ValueType:
                 raise TypeError("it is a str: call .encode()")
             if not purpose.is_legacy:
                 value = leaves.standard(value)
+            if self.kind is float and type(value) is not bool and isinstance(value, (int, Decimal)):
+                notices.warn_if_rounded(self.codec.place, value)
             value = msgspec.convert(value, self.kind)
         if not storable(value):
             raise TypeError("neither a number past 64 bits nor half a character can be stored")

@@ -7,7 +7,7 @@ from pyraft_fast.machines._values.purpose cimport Purpose
 cdef class ItemsCodec(Codec):
     cdef readonly object cls, item
     cdef Codec _item
-    cdef bint _is_abstract
+    cdef object _abstract_at
 
 
 cdef class TupleCodec(Codec):

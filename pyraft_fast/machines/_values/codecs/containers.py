@@ -41,11 +41,11 @@ NULL_LIKE: Final = re.compile(r"\\*null")
 class ItemsCodec(Codec):
     """A list, a set, or a tuple of any length."""
 
-    def __init__(self, cls: Any, item: Codec, is_abstract: bool = False) -> None:
+    def __init__(self, cls: Any, item: Codec, abstract_at: notices.Place | None = None) -> None:
         Codec.__init__(self)
         self.cls, self.item, self._item = cls, item.bare, item
         self.is_mutable = cls in (list, set, deque)
-        self._is_abstract = is_abstract  # a `Sequence`, which a tuple fits too
+        self._abstract_at = abstract_at  # only for a `Sequence`, which a tuple fits too
 
     def children(self) -> abc.Iterable[Codec]:
         return (self.item,)
@@ -57,8 +57,8 @@ class ItemsCodec(Codec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if type(value) is not list and not isinstance(value, (*LISTED, deque)):
             return self.lower_other(value, purpose)
-        if self._is_abstract and type(value) is not list and (purpose.is_strict or purpose.is_call):
-            notices.warn_as_plain(type(value).__name__, "Sequence or Collection")
+        if self._abstract_at is not None and type(value) is not list and purpose.warns:
+            notices.warn_as_plain(self._abstract_at, type(value).__name__, "Sequence or Collection")
         items: list[Any] = []
         try:
             for item in value:

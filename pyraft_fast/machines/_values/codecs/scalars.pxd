@@ -7,13 +7,14 @@ cdef object UTC, datetime, Decimal
 
 
 cdef class Scalar(Codec):
-    cdef readonly object hint, infos
+    cdef readonly object hint, infos, place
     cdef readonly bint hides_bools
     cdef dict _members
     cdef frozenset _classes
     cdef object _first, _decode, _decode_strictly
 
     cdef _lower_undeclared(self, value, Purpose purpose)
+    cdef bint _becomes_float(self, value) except -1
     cdef _spelled(self, value, Purpose purpose)
     cdef _spelled_datetime(self, value, Purpose purpose)
     cdef _check_readable(self, value, data, Purpose purpose)
@@ -26,3 +27,4 @@ cdef class Anything(Scalar):
 
     cdef lower_part(self, value, Purpose purpose)
     cpdef lower_parts(self, value, Purpose purpose)
+    cdef _warn_unless_plain(self, value, Purpose purpose)

@@ -32,6 +32,7 @@ from pyraft_fast.machines._values.purpose import (
 
 DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"
 UTC: Final = timezone.utc
+EXACT_INT_MAX: Final = 2**53  # up to here, a float equals every int
 BUFFERS: Final = (bytearray, memoryview)
 CLASSES: Final = {
     kinds.NoneType: type(None), kinds.BoolType: bool, kinds.IntType: int, kinds.FloatType: float,
@@ -45,9 +46,9 @@ DECIMAL: Final = re.compile(r"-?([0-9]+(\.[0-9]+)?(E[+-][0-9]{1,9})?|Infinity)")
 class Scalar(Codec):
     """A type without parts, or a union of such types. msgspec converts between their forms."""
 
-    def __init__(self, hint: Any) -> None:
+    def __init__(self, hint: Any, place: notices.Place = notices.UNNAMED) -> None:
         Codec.__init__(self)
-        self.hint = hint
+        self.hint, self.place = hint, place
         info = kinds.type_info(hint)
         self.infos = [getattr(part, "type", part) for part in getattr(info, "types", [info])]
         self._members: dict[Any, Any] = {}  # of enums and literals, by their data
@@ -96,6 +97,8 @@ class Scalar(Codec):
         """Lower a value whose class the type does not name."""
         kind = type(value)
         if kind is int and self.hint is float:
+            if purpose.warns and abs(value) > EXACT_INT_MAX:
+                notices.warn_if_rounded(self.place, value)
             return value + 0.0 if purpose.is_key else value
         if (kind is str or kind is int) and value in self._members:
             return value
@@ -112,7 +115,17 @@ class Scalar(Codec):
             data = self._spelled(value, purpose)
         if purpose.is_strict:
             self._check_readable(value, data, purpose)
+        if purpose.warns and self._becomes_float(value):
+            notices.warn_if_rounded(self.place, value)
         return plain(data) if purpose.is_local else data
+
+    def _becomes_float(self, value: Any) -> bool:
+        """Whether a value of an undeclared class is a number that is read as a float."""
+        if float not in self._classes:
+            return False
+        if type(value) is int:
+            return True
+        return type(value) is Decimal and str not in self._classes
 
     def _spelled(self, value: Any, purpose: Purpose) -> Any:
         """The data of a float, time or decimal. Other values are their own data."""
@@ -136,7 +149,7 @@ class Scalar(Codec):
         if value.tzinfo is UTC or datetime not in self._classes:
             return value
         if value.tzinfo is not None:
-            return leaves.lower_datetime(value, purpose)
+            return leaves.lower_datetime(value, purpose, self.place)
         if value.fold and purpose.has_folds and type(value) is datetime:
             return value.isoformat(leaves.FOLDED)
         return value
@@ -146,8 +159,8 @@ class Scalar(Codec):
         back = self.lift(decode(encode(data)), purpose)
         if type(back) is Decimal and back.is_nan():  # from a float or a text
             raise TypeError(DECIMAL_NAN)
-        if type(back) is str and not isinstance(value, str):
-            notices.warn_as_text(type(value).__name__)
+        if type(back) is str and not isinstance(value, str) and purpose.warns:
+            notices.warn_as_text(self.place, type(value).__name__)
 
     def fits(self, value: Any) -> bool:
         if self.is_foreign:
@@ -194,8 +207,8 @@ class Scalar(Codec):
 class Anything(Scalar):
     """Any. It holds plain data, and with `warns`, says so when it gets anything else."""
 
-    def __init__(self, warns: bool = True) -> None:
-        Scalar.__init__(self, Any)
+    def __init__(self, place: notices.Place, warns: bool = True) -> None:
+        Scalar.__init__(self, Any, place)
         self.warns = warns
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
@@ -211,8 +224,7 @@ class Anything(Scalar):
             return value
         if not (kind is dict or kind is list or kind is float or purpose.is_legacy):
             value = leaves.standard(value)
-            if self.warns and (purpose.is_strict or purpose.is_call):
-                _warn_unless_plain(value, purpose)
+            self._warn_unless_plain(value, purpose)
         if isinstance(value, LISTED) or isinstance(value, abc.Mapping):  # noqa: SIM101
             return descend(self.lower_parts, value, purpose)
         if kind in BUFFERS:
@@ -229,16 +241,22 @@ class Anything(Scalar):
             return shaped_like(value, [self.lower_part(item, purpose) for item in value])
         data = {}
         for key, item in value.items():
-            name = key if type(key) is str or purpose.is_legacy else leaves.standard(key)
+            name = key
+            if type(key) is not str and type(key) is not int and not purpose.is_legacy:
+                name = leaves.standard(key)
+                if type(name) is not tuple:  # as a key, it stays one
+                    self._warn_unless_plain(name, purpose)
             data[name] = self.lower_part(item, purpose)
         return data
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         return data
 
-
-def _warn_unless_plain(value: Any, purpose: Purpose) -> None:
-    if isinstance(value, datetime) and value.tzinfo is not None and purpose.is_stored:
-        return  # msgpack has a type for it
-    if not isinstance(value, (str, int, float, bytes, *BUFFERS, list, abc.Mapping)):
-        notices.warn_as_plain(type(value).__name__, "Any")
+    def _warn_unless_plain(self, value: Any, purpose: Purpose) -> None:
+        if not (self.warns and purpose.warns) or value is None:
+            return
+        if isinstance(value, datetime) and value.tzinfo is not None and purpose.is_stored:
+            if leaves.has_named_zone(value):  # msgpack has a type for the instant alone
+                notices.warn_zone_lost(self.place, "declare datetime in place of Any")
+        elif not isinstance(value, (str, int, float, bytes, *BUFFERS, list, abc.Mapping)):
+            notices.warn_as_plain(self.place, type(value).__name__, "Any")

@@ -180,7 +180,6 @@ def test_an_iterable_argument_may_be_a_generator_that_ends() -> None:
 
 @pytest.mark.parametrize(("kind", "value"), [(Any, [Decimal(1)]), (Sequence[int], (1, 2))])
 def test_a_value_that_becomes_plain_data_is_reported(caplog, kind: Any, value: Any) -> None:
-    notices.warn_as_plain.cache_clear()
     stored(kind, [1, 2])
     assert not caplog.text
     stored(kind, value)

@@ -1,0 +1,95 @@
+"""A value that is accepted although it changes is reported once, with its place."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable, Sequence
+from dataclasses import make_dataclass
+from datetime import datetime, timedelta, timezone, tzinfo
+from decimal import Decimal
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from tests.unit.machines.values.test_exactness import form_of, model, sent, stored
+
+
+class Seasonal(tzinfo):
+    """A zone with summer time, like those of dateutil and pytz."""
+
+    def utcoffset(self, when: datetime | None) -> timedelta | None:
+        return None if when is None else timedelta(hours=2 if 3 < when.month < 11 else 1)
+
+    def dst(self, when: datetime | None) -> None:
+        return None
+
+    def tzname(self, when: datetime | None) -> str:
+        return "Seasonal"
+
+
+def at(zone: tzinfo) -> datetime:
+    return datetime(2026, 3, 1, 9, tzinfo=zone)
+
+
+BERLIN = at(ZoneInfo("Europe/Berlin"))
+OFFSET = at(timezone(timedelta(hours=1)))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "advice"),
+    [
+        (datetime, at(Seasonal()), "use zoneinfo.ZoneInfo"),
+        (list[datetime | None], [at(Seasonal())], "use zoneinfo.ZoneInfo"),
+        (Any, {"due": BERLIN}, "declare datetime"),
+        (OrderedDict[str, datetime], OrderedDict(due=BERLIN), "declare a list or a dict"),
+        (Iterable[tuple[int, datetime]], [(1, BERLIN)], "declare a list or a dict"),
+        (Any, {Decimal(1): 1}, "declare its own type"),
+        (Sequence[int], (1, 2), "declare its own type"),
+        (float, 2**53 + 1, "declare int"),
+        (list[float], [-(2**53) - 1], "declare int"),
+        (float | None, 2**53 + 1, "declare int"),
+        (float, Decimal("0.1"), "declare Decimal"),
+    ],
+)
+def test_a_change_is_reported_once(caplog, kind: Any, value: Any, advice: str) -> None:
+    form = form_of(kind)
+    form.keep(value)
+    form.keep(value)
+    (message,) = caplog.messages
+    assert message.startswith("test: ")
+    assert advice in message
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [(datetime, at(Seasonal())), (float, 2**53 + 1), (float | None, Decimal("0.1"))],
+)
+def test_a_changed_argument_is_reported(caplog, kind: Any, value: Any) -> None:
+    sent(kind, value)
+    assert len(caplog.messages) == 1
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (datetime, BERLIN), (datetime, OFFSET), (Any, OFFSET), (Any, at(ZoneInfo("UTC"))),
+        (OrderedDict[str, datetime], OrderedDict(due=OFFSET)), (Any, {(1, 2): 1, None: 2}),
+        (float, 2**53), (list[float], [2**60]), (float, Decimal("0.5")),
+        (list[float] | list[int], [2**53 + 1]),
+    ],
+)  # fmt: skip
+def test_a_value_that_is_kept_is_not_reported(caplog, kind: Any, value: Any) -> None:
+    assert stored(kind, value) == value
+    assert not caplog.messages
+
+
+def test_each_field_is_reported_once_by_name(caplog) -> None:
+    invoice = make_dataclass("Invoice", [("extras", Any), ("notes", dict[str, Any])])
+    value = invoice(Decimal(1), {"vat": Decimal(2), "pair": (1, 2)})
+    stored(invoice, value)
+    stored(list[invoice], [value])
+    holder = model(int, extra="allow")
+    stored(holder, holder(value=1, vat=Decimal(2)))
+    places = [message.partition(":")[0] for message in caplog.messages]
+    assert places == ["Invoice.extras", "Invoice.notes", "Holder.model_extra"]
