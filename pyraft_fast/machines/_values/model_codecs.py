@@ -78,6 +78,7 @@ class Model(PydanticCodec):
     def set_fields(self, fields: list[tuple[RecordField, Codec]]) -> None:
         super().set_fields(fields)
         self._extras = Anything(notices.place_of(self.cls, "model_extra"))
+        self._examined: set[str] = set()  # the private attributes that were reported or are derived
         infos = models.fields_of(self.cls)
         self._placeholders: dict[int, Any] = {}  # by the position of the field
         for at, (field, codec) in enumerate(self.fields):
@@ -106,17 +107,28 @@ class Model(PydanticCodec):
             data[GIVEN] = sorted(
                 self.stored_names.get(name, name) for name in value.model_fields_set
             )
-        if value.__pydantic_private__ and (purpose.is_strict or purpose.is_call):
+        if value.__pydantic_private__ and purpose.warns:
             self._warn_private(value)
 
     def _warn_private(self, model: Any) -> None:
-        """Report the private attributes that a load would reset, unless a hook may derive them."""
-        if hasattr(self.cls.model_post_init, "__wrapped__"):
-            return
-        declared = self.cls.__private_attributes__
+        """Report the private attributes that a load would reset, unless the hook derives them."""
         for name, item in model.__pydantic_private__.items():
-            if name in declared and not models.is_default(declared[name], item):
+            if name in self._examined or models.is_initial(self.cls, name, item):
+                continue
+            self._examined.add(name)
+            if not self._derives(model, name):
                 notices.warn_undeclared(self.cls, {name})
+
+    def _derives(self, model: Any, name: str) -> bool:
+        """Whether the model's own hook gives a private attribute a value at a load."""
+        if not models.has_own_hook(self.cls):
+            return False
+        try:
+            fields = {field.name: getattr(model, field.name) for field, _ in self.fields}
+            loaded = self.lift_extras(self.make(fields), model.model_extra or {})
+            return not models.is_initial(self.cls, name, loaded.__pydantic_private__[name])
+        except Exception:  # it has set no such attribute, or the fields cannot be copied
+            return False
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         if not (isinstance(data, dict) and GIVEN in data):

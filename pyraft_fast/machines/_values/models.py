@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import inspect
 import sys
 from contextlib import suppress
 from copy import deepcopy
@@ -175,8 +176,20 @@ def check(value: Any, fields: dict[str, Any]) -> None:
 def is_default(info: Any, value: Any) -> bool:
     """Whether a field or private attribute certainly has its default."""
     if info.default_factory in (list, dict, set):
-        return bool(value == info.default_factory())
+        return (value == info.default_factory()) is True
     return (value == info.default) is True
+
+
+def is_initial(cls: Any, name: str, value: Any) -> bool:
+    """Whether a model's private attribute certainly has its declared default."""
+    declared = cls.__private_attributes__.get(name)
+    return declared is not None and is_default(declared, value)
+
+
+def has_own_hook(cls: Any) -> bool:
+    """Whether a program has written a model's `model_post_init`. pydantic adds and wraps some."""
+    module = inspect.unwrap(cls.model_post_init).__module__
+    return bool(module.partition(".")[0] != "pydantic")
 
 
 def _as_written(value: Any, error: Exception) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
+from pydantic import BaseModel
 
 from tests.unit.machines.values.test_exactness import form_of, model, sent, stored
 
@@ -93,3 +94,35 @@ def test_each_field_is_reported_once_by_name(caplog) -> None:
     stored(holder, holder(value=1, vat=Decimal(2)))
     places = [message.partition(":")[0] for message in caplog.messages]
     assert places == ["Invoice.extras", "Invoice.notes", "Holder.model_extra"]
+
+
+class Visit(BaseModel):
+    page: str = "home"
+    _seen: int = 0
+
+
+class ReturnVisit(Visit):
+    pass
+
+
+class TitledVisit(Visit):
+    _title: str = ""
+
+    def model_post_init(self, context: Any) -> None:
+        self._title = self.page.title()
+
+
+class BareVisit(BaseModel):
+    _seen: int
+
+    def model_post_init(self, context: Any) -> None:
+        pass
+
+
+@pytest.mark.parametrize("kind", [ReturnVisit, TitledVisit, BareVisit])
+def test_a_private_attribute_is_reported_unless_the_hook_derives_it(caplog, kind: Any) -> None:
+    visit = stored(kind, kind())
+    assert not caplog.messages
+    visit._seen = 5
+    stored(kind, visit)
+    assert caplog.messages == [f"{kind.__name__} does not declare '_seen', so that is not stored"]
