@@ -130,6 +130,8 @@ def _validator(hint: Any, metadata: list[Any]) -> Check:
         hint = outer
     elif models.is_record(outer):
         hint = Any
+    else:
+        return partial(models.parsed, models.adapter(annotate(hint, metadata)))
     return partial(models.called, models.adapter(annotate(hint, metadata)).validate_python)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import sys
+from collections.abc import Collection
 from contextlib import suppress
 from copy import deepcopy
 from datetime import date, datetime
@@ -156,7 +157,7 @@ def check(value: Any, fields: dict[str, Any]) -> None:
     """Run the validators of a model on a copy of its fields. Raises msgspec's ValidationError.
 
     A validator need not accept its own result: `Base64Bytes` turns b"YWI=" into b"ab". Such a field
-    passes if pydantic can read what it writes for it.
+    passes if pydantic can read what it writes for it, as Python objects or as JSON.
     """
     cls, infos = type(value), fields_of(type(value))
     # pydantic does not validate a default, and a validator may ask which fields are set.
@@ -169,7 +170,14 @@ def check(value: Any, fields: dict[str, Any]) -> None:
         with suppress(Exception):
             return _validate(cls, fields, defaults)
         with suppress(Exception):
-            return _validate(cls, fields | _as_written(value, error), defaults)
+            return _validate(cls, fields | _as_written(value, error, "python"), defaults)
+        try:
+            return _validate(cls, fields | _as_written(value, error, "json"), defaults)
+        except msgspec.ValidationError:
+            if not isinstance(error, msgspec.ValidationError):  # only this attempt got a verdict
+                raise
+        except Exception:  # the first error says more
+            pass
         raise
 
 
@@ -192,11 +200,35 @@ def has_own_hook(cls: Any) -> bool:
     return bool(module.partition(".")[0] != "pydantic")
 
 
-def _as_written(value: Any, error: Exception) -> dict[str, Any]:
+def parsed(adapter: Any, value: Any) -> Any:
+    """Validate a simple value, or its JSON data if a validator takes only those."""
+    try:
+        return called(adapter.validate_python, value)
+    except (TypeError, AttributeError):  # as from `BeforeValidator(datetime.fromisoformat)`
+        data = adapter.dump_python(value, mode="json", round_trip=True, warnings=False)
+    result = called(adapter.validate_python, _with_secrets(data, value))
+    is_unchanged = type(result) is type(value) and result == value
+    return value if is_unchanged else result  # JSON lacks the name of a time zone
+
+
+def _with_secrets(data: Any, value: Any) -> Any:
+    """JSON data with the secrets of their value, in place of the asterisks that pydantic writes."""
+    if hasattr(value, "get_secret_value"):
+        return value.get_secret_value()
+    if isinstance(data, dict) and isinstance(value, dict) and len(data) == len(value):
+        return dict(zip(data, map(_with_secrets, data.values(), value.values()), strict=True))
+    if isinstance(data, list) and isinstance(value, Collection) and len(data) == len(value):
+        return [*map(_with_secrets, data, value)]
+    return data
+
+
+def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
     """What pydantic writes for the fields that an error names, or else for all."""
-    written = value.__pydantic_serializer__.to_python(
-        value, by_alias=False, round_trip=True, warnings=False
-    )
+    serializer = value.__pydantic_serializer__
+    write = partial(serializer.to_python, value, by_alias=False, round_trip=True, warnings=False)
+    written = write()
+    if mode == "json":
+        written = _with_secrets(write(mode="json"), written)
     if _is_root(type(value)):
         return {"root": written}
     problems: Any = getattr(error.__context__, "errors", list)()

@@ -305,3 +305,22 @@ def test_an_enum_whose_members_are_records_gives_its_members_back() -> None:
         A4 = 210, 297
 
     assert all(way(Paper, Paper.A4) is Paper.A4 for way in WAYS)
+
+
+PARSED = Annotated[datetime, pydantic.BeforeValidator(datetime.fromisoformat)]
+
+
+class Login(BaseModel):
+    at: PARSED
+    password: Annotated[SecretStr, Field(min_length=4), pydantic.BeforeValidator(str.strip)]
+
+
+def test_a_validator_may_accept_only_the_text_that_pydantic_writes() -> None:
+    login = Login(at="2026-01-01T09:00:00+01:00", password="abcd")
+    assert sent(Login, login) == login
+    assert repr(sent(PARSED, MEETING)) == repr(MEETING)
+
+
+def test_such_a_validator_sees_a_secret_and_not_its_asterisks() -> None:
+    with pytest.raises(CommandError, match="password"):
+        sent(Login, Login.model_construct(at=MEETING, password=SecretStr("abc")))
