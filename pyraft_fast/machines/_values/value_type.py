@@ -263,6 +263,8 @@ class ValueType:
                 raise TypeError("it is a str: call .encode()")
             if not purpose.is_legacy:
                 value = leaves.standard(value)
+                if isinstance(value, Enum) and isinstance(value, self.kind):  # as of (str, Enum)
+                    value = leaves.STANDARD_COPIES[self.kind](value)
             if self.kind is float and type(value) is not bool and isinstance(value, (int, Decimal)):
                 notices.warn_if_rounded(self.codec.place, value)
             value = msgspec.convert(value, self.kind)

@@ -324,3 +324,11 @@ def test_a_validator_may_accept_only_the_text_that_pydantic_writes() -> None:
 def test_such_a_validator_sees_a_secret_and_not_its_asterisks() -> None:
     with pytest.raises(CommandError, match="password"):
         sent(Login, Login.model_construct(at=MEETING, password=SecretStr("abc")))
+
+
+@pytest.mark.parametrize("value", ["new", b"new", 3, 1.5])
+def test_a_member_of_an_enum_fits_the_class_that_it_inherits(value: Any) -> None:
+    kind = type(value)
+    member = Enum("State", {"NEW": value}, type=kind).NEW
+    assert [way(kind, member) for way in WAYS] == [value] * 3
+    assert type(stored(kind, member)) is kind
