@@ -36,6 +36,11 @@ def is_model(cls: Any) -> bool:
     return is_validated(cls) and hasattr(cls, "model_construct")
 
 
+def is_base_model(cls: Any) -> bool:
+    """Whether `cls` is `BaseModel` itself."""
+    return is_model(cls) and is_pydantic(cls) and cls.__name__ == "BaseModel"
+
+
 def is_record(cls: Any) -> bool:
     """Whether `cls` has named fields; see `records`."""
     return isinstance(cls, type) and (

@@ -37,7 +37,7 @@ REGEX_ENGINE: Final = "rust-regex"  # pydantic's default
 
 class TreeBuilder:
     """Builds one tree. Its methods raise TypeError for a type that cannot be stored, and
-    ValueError for a `Stored` that makes no sense.
+    ValueError for a declaration that makes no sense, which pydantic must not take over.
 
     Without `has_checks` it ignores constraints. With `is_argument`, they include validators.
     """
@@ -47,6 +47,8 @@ class TreeBuilder:
         self._has_checks, self._is_argument = has_checks, is_argument
         self._records: dict[Any, Codec] = {}
         self._owners: list[Any] = []  # the records around the type that is being built
+        self._enclosing: Any = None  # the annotation of the innermost one, which `Self` stands for
+        self._self_users: set[Codec] = set()  # the records that have a `Self`
         self.has_limits = self.has_validators = False  # anywhere in the tree
 
     def build(self, hint: Any) -> Codec:
@@ -64,6 +66,8 @@ class TreeBuilder:
         if origin in MAPPINGS:
             mapping = DefaultMap if origin is defaultdict else MapCodec
             return mapping(*map(self.build, args or (Any, Any)))
+        if getattr(hint, "_name", "") == "Self" and self._enclosing is not None:
+            return self._own_record()
         if models.is_record(origin):
             return self._record(hint, origin)
         if models.is_custom(origin):
@@ -77,11 +81,23 @@ class TreeBuilder:
     def _or_foreign(self, hint: Any, make: Callable[[], Codec]) -> Codec:
         """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""
         try:
-            return make()
+            codec = make()
         except TypeError:
             with contextlib.suppress(TypeError):
                 return Foreign(hint, self._place)
             raise
+        # Release 0.6 does not know `Self`. Where it could leave a type to pydantic for that reason,
+        # the stored data and the catalog have pydantic's form.
+        if self._self_users and not self._self_users.isdisjoint(codec.bare.walk(set())):
+            with contextlib.suppress(TypeError):
+                return Foreign(hint, self._place)
+        return codec
+
+    def _own_record(self) -> Codec:
+        """The codec of `Self`."""
+        codec = self.build(self._enclosing)
+        self._self_users.add(codec.bare)
+        return codec
 
     def _checked(self, codec: Codec, check: Check | None, legacy: Check | None = None) -> Codec:
         """A codec with its check, and with the one from below level 7 if that differs."""
@@ -132,7 +148,13 @@ class TreeBuilder:
         return self._checked(codec, partial(models.called, models.adapter(hint).validate_python))
 
     def _record(self, hint: Any, cls: Any) -> Codec:
-        had_checks = self._has_checks
+        if models.is_base_model(cls):
+            raise ValueError(
+                "BaseModel has no fields, so a model in its place would come back empty: declare "
+                "the model's own class, or a union of such classes"
+            )
+        had_checks, enclosing = self._has_checks, self._enclosing
+        self._enclosing = hint
         self._has_checks &= not (self._is_argument and models.is_validated(cls))  # it checks itself
         key, make = (hint, self._has_checks), partial(self._new_record, hint, cls)
         self._owners.append(cls)
@@ -143,7 +165,7 @@ class TreeBuilder:
                 self._records[key] = self._or_foreign(hint, make) if may_write else make()
             return self._checked(self._records[key], constraints.attrs_check(cls))
         finally:
-            self._has_checks = had_checks
+            self._has_checks, self._enclosing = had_checks, enclosing
             self._owners.pop()
 
     def _new_record(self, hint: Any, cls: Any) -> Codec:

@@ -20,9 +20,9 @@ import pytest
 from msgspec import ValidationError
 from pydantic import BaseModel, Field, SecretStr, create_model
 from pydantic_core import core_schema
-from typing_extensions import NotRequired, TypedDict
+from typing_extensions import NotRequired, Self, TypedDict
 
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.arguments import ArgumentIntake
 from pyraft_fast.machines._values.plain import decode, encode
@@ -332,3 +332,41 @@ def test_a_member_of_an_enum_fits_the_class_that_it_inherits(value: Any) -> None
     member = Enum("State", {"NEW": value}, type=kind).NEW
     assert [way(kind, member) for way in WAYS] == [value] * 3
     assert type(stored(kind, member)) is kind
+
+
+class Folder(BaseModel):
+    children: list[Self] = Field([], max_length=2)
+    link: Self | None = None
+
+
+class SharedFolder(Folder):
+    owner: str = ""
+
+
+@dataclass
+class Step:
+    name: Name
+    following: Self | None = None
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        Folder(children=[Folder(link=Folder())]),
+        SharedFolder(children=[SharedFolder(owner="ann")]),
+        Step(Name("A"), Step(Name("B"))),
+    ],
+)
+def test_self_stands_for_the_declared_record(value: Any) -> None:
+    assert [way(type(value), value) for way in WAYS] == [value] * 3
+
+
+def test_a_type_with_self_that_release_0_6_left_to_pydantic_keeps_its_form() -> None:
+    form = form_of(model(list[Folder], Field(min_length=1)))
+    assert form.traits.is_opaque
+
+
+@pytest.mark.parametrize("kind", [BaseModel, pydantic.SerializeAsAny[BaseModel] | None])
+def test_base_model_itself_is_refused(kind: Any) -> None:
+    with pytest.raises(ConfigError, match="declare the model's own class"):
+        form_of(model(kind))
