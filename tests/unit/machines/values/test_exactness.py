@@ -20,9 +20,9 @@ import pytest
 from msgspec import ValidationError
 from pydantic import BaseModel, Field, SecretStr, create_model
 from pydantic_core import core_schema
-from typing_extensions import NotRequired, TypedDict
+from typing_extensions import NotRequired, Self, TypedDict
 
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.arguments import ArgumentIntake
 from pyraft_fast.machines._values.plain import decode, encode
@@ -180,7 +180,6 @@ def test_an_iterable_argument_may_be_a_generator_that_ends() -> None:
 
 @pytest.mark.parametrize(("kind", "value"), [(Any, [Decimal(1)]), (Sequence[int], (1, 2))])
 def test_a_value_that_becomes_plain_data_is_reported(caplog, kind: Any, value: Any) -> None:
-    notices.warn_as_plain.cache_clear()
     stored(kind, [1, 2])
     assert not caplog.text
     stored(kind, value)
@@ -306,3 +305,68 @@ def test_an_enum_whose_members_are_records_gives_its_members_back() -> None:
         A4 = 210, 297
 
     assert all(way(Paper, Paper.A4) is Paper.A4 for way in WAYS)
+
+
+PARSED = Annotated[datetime, pydantic.BeforeValidator(datetime.fromisoformat)]
+
+
+class Login(BaseModel):
+    at: PARSED
+    password: Annotated[SecretStr, Field(min_length=4), pydantic.BeforeValidator(str.strip)]
+
+
+def test_a_validator_may_accept_only_the_text_that_pydantic_writes() -> None:
+    login = Login(at="2026-01-01T09:00:00+01:00", password="abcd")
+    assert sent(Login, login) == login
+    assert repr(sent(PARSED, MEETING)) == repr(MEETING)
+
+
+def test_such_a_validator_sees_a_secret_and_not_its_asterisks() -> None:
+    with pytest.raises(CommandError, match="password"):
+        sent(Login, Login.model_construct(at=MEETING, password=SecretStr("abc")))
+
+
+@pytest.mark.parametrize("value", ["new", b"new", 3, 1.5])
+def test_a_member_of_an_enum_fits_the_class_that_it_inherits(value: Any) -> None:
+    kind = type(value)
+    member = Enum("State", {"NEW": value}, type=kind).NEW
+    assert [way(kind, member) for way in WAYS] == [value] * 3
+    assert type(stored(kind, member)) is kind
+
+
+class Folder(BaseModel):
+    children: list[Self] = Field([], max_length=2)
+    link: Self | None = None
+
+
+class SharedFolder(Folder):
+    owner: str = ""
+
+
+@dataclass
+class Step:
+    name: Name
+    following: Self | None = None
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        Folder(children=[Folder(link=Folder())]),
+        SharedFolder(children=[SharedFolder(owner="ann")]),
+        Step(Name("A"), Step(Name("B"))),
+    ],
+)
+def test_self_stands_for_the_declared_record(value: Any) -> None:
+    assert [way(type(value), value) for way in WAYS] == [value] * 3
+
+
+def test_a_type_with_self_that_release_0_6_left_to_pydantic_keeps_its_form() -> None:
+    form = form_of(model(list[Folder], Field(min_length=1)))
+    assert form.traits.is_opaque
+
+
+@pytest.mark.parametrize("kind", [BaseModel, pydantic.SerializeAsAny[BaseModel] | None])
+def test_base_model_itself_is_refused(kind: Any) -> None:
+    with pytest.raises(ConfigError, match="declare the model's own class"):
+        form_of(model(kind))
