@@ -75,4 +75,4 @@ def test_the_ledger_keeps_its_books_on_every_side() -> None:
     words = [sys.executable, "-m", "tests.bench.ledger", "--rounds", "1", "--seconds", "0.1"]
     done = subprocess.run(words, capture_output=True, text=True, timeout=240, cwd=ROOT)
     assert done.returncode == 0, done.stderr
-    assert "| 1 node | SQLite | 3 nodes |" in done.stdout and "statement, 64 tasks" in done.stdout
+    assert "| 3 nodes, another worker |" in done.stdout and "statement, 64 tasks" in done.stdout

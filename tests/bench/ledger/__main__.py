@@ -18,14 +18,15 @@ from contextlib import ExitStack
 from pyraft_fast._tools.bench.processes import free_ports
 from tests import COMPILED
 from tests.bench.ledger import ACCOUNTS, FUNDS, PAGE_ITEMS, READ_ACCOUNTS
-from tests.bench.ledger.machine import InMachine
+from tests.bench.ledger.machine import InMachine, InWorker
 from tests.bench.ledger.program import program
 from tests.bench.ledger.sql import CONNECTIONS_MAX, InPostgres, InSqlite, start_postgres
 from tests.e2e.cluster import eventually
 
 SIDES = {  # the ledger, and its number of servers
     "1 node": (InMachine, 1), "PostgreSQL": (InPostgres, 1), "SQLite": (InSqlite, 1),
-    "3 nodes": (InMachine, 3), "PostgreSQL, 3 servers": (InPostgres, 3),
+    "3 nodes, at the leader": (InMachine, 3), "3 nodes, another worker": (InWorker, 3),
+    "PostgreSQL, 3 servers": (InPostgres, 3),
 }  # fmt: skip
 WORKS = [(work, tasks) for work in ("transfer", "hot transfer", "statement") for tasks in (1, 64)]
 
@@ -46,7 +47,7 @@ class Side:
         if kind is InPostgres:
             start_postgres(postgres, folder, ports, stack)
         context = multiprocessing.get_context("spawn")
-        for port in ports if kind is InMachine else ports[:1]:
+        for port in {InMachine: ports, InWorker: ports + ports[1:]}.get(kind, ports[:1]):
             ours, theirs = context.Pipe()
             process = context.Process(target=program, args=(theirs, kind, folder, port, ports))
             process.start()
@@ -57,8 +58,8 @@ class Side:
         self.rate("transfer", 64, 0.5, 8)  # warms up
 
     def rate(self, work, tasks, seconds, connections):
-        [pipe] = eventually(lambda: [one for one in self.pipes if ask(one, "prepare", connections)])
-        count, rate = ask(pipe, "load", work, tasks, seconds)
+        pipes = eventually(lambda: [one for one in self.pipes if ask(one, "prepare", connections)])
+        count, rate = ask(pipes[0], "load", work, tasks, seconds)
         self.items += 0 if work == "statement" else count
         return rate
 

@@ -62,11 +62,14 @@ class Ledger(Machine):
 class InMachine:
     """One node of a cluster with these ports."""
 
+    is_shared = False
+
     async def open(self, folder, port, ports):
         peers = {str(other): f"127.0.0.1:{other}" for other in ports if other != port}
         self.node = Node(
             str(port), f"127.0.0.1:{port}", peers, folder=f"{folder}/{port}", machines=[Ledger]
         )
+        self.node.is_shared = self.is_shared
         self.node.start()
         patient = self.node.retrying(60)[Ledger]
         for first in range(0, ACCOUNTS if port == ports[0] else 0, FILL_ACCOUNTS):
@@ -80,3 +83,13 @@ class InMachine:
 
     def close(self):
         self.node.shutdown()
+
+
+class InWorker(InMachine):
+    """The way of most calls in a web server: from a worker without the node, at a follower."""
+
+    is_shared = True
+
+    async def prepare(self, connections):
+        node = self.node
+        return node.engine.remote is not None and node.leader not in (None, node.nid)
