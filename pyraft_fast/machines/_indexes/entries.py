@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from datetime import date, time, timedelta
 from decimal import Decimal
 from functools import partial
@@ -20,7 +20,6 @@ from pyraft_fast._native._index import comparable, fields_key, follow, prefixes,
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._indexes.properties import property_type
 from pyraft_fast.machines._values.codecs import Choice, Codec, ItemsCodec, RecordCodec, Scalar
-from pyraft_fast.machines._values.leaves import standard
 from pyraft_fast.machines._values.purpose import ANSWER, Purpose
 from pyraft_fast.machines._values.rare_codecs import Foreign
 from pyraft_fast.machines._values.value_type import ValueType
@@ -65,11 +64,7 @@ class Column:
         self.example = 0 if is_number else EXAMPLES.get(kind, "")  # of a comparable value
         self.kept = ORDERED if self._foreign is None else frozenset()  # need no conversion
         # Gives a value in a type that has a sort key, or None if it has no place in the order.
-        self.comparable: Callable[[Any], Any] = comparable
-        if self._foreign is not None:
-            self.comparable = self._comparable
-        elif kind is int:
-            self.comparable = _comparable_number
+        self.comparable = comparable if self._foreign is None else self._comparable
 
     def _leaves(
         self, codec: Codec, at: int, split: int | None
@@ -101,11 +96,6 @@ class Column:
             return int(value)
         data = self._foreign.lower(value, ANSWER)  # pydantic's types are ordered by their text
         return data if type(data) is str else msgspec.json.encode(data).decode()
-
-
-def _comparable_number(value: Any) -> Any:
-    """Like `comparable`. An item that the running command has set may hold a number of numpy."""
-    return comparable(value if type(value) is float else standard(value))
 
 
 def _is_label(codec: Codec) -> bool:
@@ -228,12 +218,7 @@ class Layout:
             if part != part:
                 raise CommandError("NaN cannot be a bound of an index")
             _, _, convert, kept = self.steps[at]
-            if type(part) in kept:
-                key = sort_key(part)
-            elif convert is comparable:
-                key = sort_key(comparable(standard(part)))  # as for a number of numpy
-            else:
-                key = sort_key(convert(part))
+            key = sort_key(part if type(part) in kept else convert(part))
             if key[0] != self._kinds[at] and part is not None:
                 return None
             prefix += key
