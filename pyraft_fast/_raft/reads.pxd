@@ -30,8 +30,9 @@ cdef class _Round:
 
 @cython.final
 cdef class _Bundle:
-    cdef public long long tick
+    cdef public long long tick, requests
     cdef public list contexts
+    cdef public bint by_lease
 
 
 @cython.final
@@ -68,11 +69,12 @@ cdef class Reads:
     @cython.locals(loan=Borrower)
     cdef PublishedLease _borrowed(self, BaseState raft)
     cpdef ask_leader(self, BaseState raft)
-    @cython.locals(request=Message)
     cdef _ask(self, BaseState raft, list asks, bint by_lease)
+    @cython.locals(request=Message)
+    cdef _request(self, BaseState raft, long long number, _Bundle bundle)
     @cython.locals(bundle=_Bundle)
     cpdef on_reply(self, Message message)
-    cpdef expire(self, long long before_tick)
+    cpdef expire(self, BaseState raft, long long before_tick)
 
 
 @cython.locals(lease=PublishedLease)
