@@ -399,10 +399,10 @@ class Settings:
     )
     log_max: int | None = _setting(
         "--log-max N",
-        "most commands between two snapshots (default: a snapshot is due when replaying the log "
-        "would take 5 s and twice as long as loading the last one; after "
-        f"{common.LOG_MAX_DEFAULT} commands if the log exceeds 256 MB and that snapshot; after 3 "
-        "million, or more for large data; and after 1 GB)",
+        "take a snapshot every N commands. The nodes of a cluster start one after another, "
+        "between 75 percent of N and a few seconds after N (default: when the log since the last "
+        "snapshot took 5 s to run, or has 3 million commands, or has 256 MB and "
+        f"{common.LOG_MAX_DEFAULT} commands; later for large data, but at 1 GB at the latest)",
         number(1, COMMANDS_MAX, "commands"),
         "raft-log-max",
         lambda count: str(count or common.CONF_LOG_MAX),

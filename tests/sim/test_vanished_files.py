@@ -41,7 +41,7 @@ def stop_all(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> list[Machine]:
 def test_no_write_is_lost_if_all_running_nodes_lose_files_at_once(ending: str) -> None:
     with Scene(3, segment_bytes=8192, log_max=30) as scene:
         write(scene, 50)
-        pass_time(scene, 1.5)
+        pass_time(scene, 3.5)  # the last node starts its snapshot after 2 s
         machines = scene.simulation.operator.machines()
         for machine in machines:
             assert machine.disk.remove(ending)

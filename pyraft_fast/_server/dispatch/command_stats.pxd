@@ -32,5 +32,7 @@ cdef class Stopwatch:
     cdef public long long since
 
     cpdef start(self)
-    @cython.locals(took=cython.longlong, is_one_of_many=cython.bint)
+    @cython.locals(
+        took=cython.longlong, is_long=cython.bint, is_one_of_many=cython.bint, is_sample=cython.bint
+    )
     cpdef end(self, CommandStats stats, long long began, long long now, words, origin)

@@ -3,6 +3,9 @@
 Reading the clock is expensive next to a short handler. So we time the first runs of each command
 exactly, and then every 64th, with a weight of 64. Other runs use the kernel's coarse clock, which
 is good to a few milliseconds. If the slow threshold is lower than that, every run is timed.
+
+A run that the coarse clock shows to be long is always recorded, and stands only for itself.
+Otherwise the sum for a command of 0.2 s would stand still for 63 runs, and then jump by 12.8 s.
 """
 
 from __future__ import annotations
@@ -136,11 +139,15 @@ class Stopwatch:
         """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
         took = now - self.since
         self.since = now
+        is_long = took > TICK_NS
         if began:
             took = monotonic_ns() - began
             is_one_of_many = stats.times.count >= ALL_TIMED
             if stats.rest < 0:  # this was a scheduled sample
                 stats.rest = ONE_IN - 1 if is_one_of_many else 0
-            stats.times.add(took, ONE_IN if is_one_of_many and not self.is_exact else 1)
+            is_sample = is_one_of_many and not (self.is_exact or is_long)
+            stats.times.add(took, ONE_IN if is_sample else 1)
+        elif is_long:
+            stats.times.add(took, 1)
         if took >= self.slow_ns and self.on_slow is not None:
             self.on_slow(took, words, origin)

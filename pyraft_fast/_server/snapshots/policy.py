@@ -9,6 +9,9 @@ the limit, as soon as the log's clock says that it is its turn:
 
 If the log grows too fast to wait for that, each node has its own point in that quarter: a starts
 at 100 % of the limit, b at 92 % and c at 83 %.
+
+One slow command or large batch can pass all these points at once. So a node also pauses for a
+second for each node whose point comes before its own: c starts at once, b after 1 s and a after 2.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ REPLAY_SECONDS_PER_BYTE: Final = 2 / (100 * MIB)  # of the last snapshot; twice 
 EARLIEST_SHARE: Final = 0.75
 TURN_MS: Final = 20_000
 START_WINDOW_MS: Final = 5_000  # the rest of a turn is for finishing
+PAUSE_SECONDS: Final = 1.0
 
 
 class LogGrowth(NamedTuple):
@@ -51,6 +55,12 @@ def share_of_limit(nid: str, member_ids: Collection[str], time_ms: int) -> float
     if turn % count == rank and elapsed_ms < START_WINDOW_MS:
         return EARLIEST_SHARE
     return 1 - (1 - EARLIEST_SHARE) * rank / count
+
+
+def count_nodes_ahead(nid: str, member_ids: Collection[str], time_ms: int) -> int:
+    """Count the members that start their snapshots at a smaller share than this node."""
+    own_share = share_of_limit(nid, member_ids, time_ms)
+    return sum(share_of_limit(other, member_ids, time_ms) < own_share for other in member_ids)
 
 
 def bytes_left(growth: LogGrowth, snapshot_bytes: int, log_max: int | None, share: float) -> int:

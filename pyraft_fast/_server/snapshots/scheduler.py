@@ -15,7 +15,13 @@ from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.snapshots.backups import Backups
-from pyraft_fast._server.snapshots.policy import LogGrowth, bytes_left, share_of_limit
+from pyraft_fast._server.snapshots.policy import (
+    PAUSE_SECONDS,
+    LogGrowth,
+    bytes_left,
+    count_nodes_ahead,
+    share_of_limit,
+)
 from pyraft_fast._server.snapshots.replay_cost import ReplayCost
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter, Waiter, fail_all
 from pyraft_fast._server.state import ShardState
@@ -53,22 +59,39 @@ class SnapshotScheduler:
         self._replay_cost = ReplayCost(rows, system)
         self._inside = NO_GROWTH  # what the one being written covers
         self._wanted: list[Waiter] = []  # need a snapshot that starts after their request
+        self._pauses = 0  # that the snapshot which is due has made for other nodes
+        self._is_pausing = False
 
     def write_if_due(self) -> None:
         """Start a snapshot if the log has grown enough since the last one."""
-        if self.writer.busy:
+        if self.writer.busy or self._is_pausing:
             return
         growth = LogGrowth(*self._applier.behind(self.index), self._replay_cost.seconds())
         member_ids = [member.nid for member in self._applier.members.members]
         share = share_of_limit(self._settings.nid, member_ids, self._applier.time_ms)
         left = bytes_left(growth, self.writer.last_bytes, self._settings.log_max, share)
         self.check_at_bytes = self._applier.log_bytes + left
-        is_due = left <= 0 and self.writer.may_start
-        if is_due and not (self._state.is_partial() or self._state.is_ending()):
-            self.write([])
+        if left > 0:
+            self._pauses = 0
+            return
+        if not self.writer.may_start or self._state.is_partial() or self._state.is_ending():
+            return
+        if self._pauses < count_nodes_ahead(self._settings.nid, member_ids, self._applier.time_ms):
+            # Each pause has its own timer. Timers of 1 s and 2 s would fire together after a
+            # command that takes 3 s.
+            self._is_pausing = True
+            self._loop.call_later(PAUSE_SECONDS, self._end_pause)
+            return
+        self.write([])
+
+    def _end_pause(self) -> None:
+        self._is_pausing = False
+        self._pauses += 1
+        self.write_if_due()
 
     def write(self, waiters: list[Waiter]) -> None:
         """Start a snapshot, and notify `waiters` when it is done. None may be in progress."""
+        self._pauses = 0
         self.writer.wait(waiters)
         self.writer.restart = self._write_again
         self._rows.used_anew()

@@ -96,6 +96,18 @@ def test_one_run_in_64_is_timed_after_the_first_64() -> None:
     assert stats.times.count == 64 + 640
 
 
+def test_every_long_run_is_counted_at_once_and_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    stopwatch, stats = Stopwatch(), CommandStats()
+    stopwatch.since = now = 1
+    monkeypatch.setattr(command_stats, "monotonic_ns", lambda: now)
+    for runs in range(1, 200):
+        began = now if stats.rest == 0 else 0
+        stats.rest -= 1
+        now += 200 * MS
+        stopwatch.end(stats, began, now, [], None)
+        assert stats.times.sum_ns == runs * 200 * MS
+
+
 def test_errors_are_counted_by_code_and_the_codes_are_bounded() -> None:
     stats = CommandStats()
     stats.fail(CommandError("x"))
