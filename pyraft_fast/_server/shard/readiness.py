@@ -10,6 +10,8 @@ lead, however, and says so with each report.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
+from math import ceil
 from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
@@ -20,6 +22,7 @@ from pyraft_fast._server.shard.shard import Shard
 RECHECK_SECONDS: Final = 0.05
 STUCK_SECONDS: Final = 3  # of a consensus process or a disk, before the node is not ready
 PROGRESS_SECONDS: Final = 5.0  # between log lines during a replay
+RATE_SECONDS: Final = 30  # over which the time left for receiving the log is estimated
 
 
 class Readiness:
@@ -39,6 +42,8 @@ class Readiness:
         self._settings, self._memory = settings, shard.memory
         self._is_disk_full = self._lacks_room = False
         self._receiving = ""  # how far a snapshot from another node has come
+        self._received = 0  # the last entry of its own log
+        self._missing: deque[int] = deque(maxlen=RATE_SECONDS)  # entries it lacked, each second
         self._unanswered = 0  # seconds without a status of consensus
         self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
         self._commit = 0  # a second ago
@@ -137,10 +142,22 @@ class Readiness:
         if self._starved >= STUCK_SECONDS:
             return "the node is behind: it waits for a snapshot, or the leader cannot hear it"
         index, began = self._applier.index, self._began or 0
+        if self._target - self._received > max(0, self._received - index):
+            # More entries have yet to arrive than to be applied, so the link sets the pace.
+            entries = f"entry {self._received:,} of {self._target:,}"
+            return f"the node is receiving the log from the leader: {entries}{self._time_left()}"
         text = f"the node is replaying its log: entry {index:,}"
         if not began <= index < self._target:
             return text
         return f"{text} of {self._target:,} ({100 * (index - began) // (self._target - began)} %)"
+
+    def _time_left(self) -> str:
+        """Estimate when the whole log will have arrived. Returns "" unless the gap is closing."""
+        missing = self._missing.copy()
+        if not missing or missing[-1] >= missing[0]:
+            return ""
+        seconds = ceil(missing[-1] * (len(missing) - 1) / (missing[0] - missing[-1]))
+        return f", {seconds} s left" if seconds < 120 else f", {ceil(seconds / 60)} min left"
 
     def _disputed(self) -> str:
         """The slots with two owners or none. Only a leader can tell, since a follower may lag."""
@@ -184,6 +201,10 @@ class Readiness:
         self._disputed_seconds = self._disputed_seconds + 1 if self._disputed() else 0
         self._stable, self._unanswered = stable, 0
         self._take(status)
+        if last < self._target and self.is_replaying and not self._receiving:
+            self._missing.append(self._target - last)
+        else:
+            self._missing.clear()
         if is_late and self._unsynced == STUCK_SECONDS and not self._is_disk_full:
             self._host.log_warn(f"{self._why_stuck()} to the log; the node is not ready meanwhile")
         is_due = self._loop.time() - self._logged >= PROGRESS_SECONDS
@@ -208,6 +229,7 @@ class Readiness:
         self._target = max(status.get("commit", 0), status.get("leader_applied", 0))
         if self._roles.current.serving and self._availability.is_current and not self._is_confirmed:
             self._due, self._is_confirmed = self._target, True
+        self._received = status.get("last", 0)
         self._holds_vote = status.get("vote_hold_ms", 0) > 0
         self._is_disk_full = status.get("is_disk_full", False)
         self._lacks_room = status.get("lacks_room", False)

@@ -191,7 +191,7 @@ def test_a_node_that_gets_no_entries_does_not_claim_to_replay(cluster: Cluster) 
     for _ in range(4):
         service.readiness.second_passed(status)
     assert "the leader cannot hear it" in service.readiness.why_not()
-    service.readiness.second_passed(status | {"last": 500, "stable": 500})
+    service.readiness.second_passed(status | {"last": 900, "stable": 900})
     assert "replaying its log" in service.readiness.why_not()
 
 

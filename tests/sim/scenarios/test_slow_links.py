@@ -26,10 +26,10 @@ class Visits(Machine):
         return self.total
 
 
-def slow_down(cluster, far):
+def slow_down(cluster, far, speed=SPEED):
     for other in cluster.others(far):
         for ends in permutations([far.host_ip, other.host_ip]):
-            cluster.simulation.network.way(*ends).speed = SPEED
+            cluster.simulation.network.way(*ends).speed = speed
 
 
 @pytest.fixture
@@ -58,6 +58,18 @@ def test_a_transfer_shows_its_progress_and_outlasts_newer_snapshots(joining):
     joining.wait_ready()
     assert old.log.count("sending the snapshot") == 1
     joining.run_until(lambda: old.info["transfers"] == new.info["transfers"] == "")
+
+
+def test_a_node_that_joins_by_log_shows_the_time_left():
+    with Cluster(1) as cluster:
+        client = cluster.client()
+        for number in range(100):
+            client.call("set", number, "b" * 200_000)
+        new = cluster.add()
+        slow_down(cluster, new, 1_000_000)
+        progress = r"receiving the log from the leader: entry \d+ of 1\d\d, \d+ s left"
+        cluster.run_until(lambda: re.search(progress, new.log), 20)
+        assert re.search(progress, new.info["unready"])
 
 
 def test_a_transfer_whose_log_is_gone_ends_at_once_with_a_warning(joining):
