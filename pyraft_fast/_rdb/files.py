@@ -18,7 +18,7 @@ from pyraft_fast._rdb.payload import CHECK_BYTES as CHECK_BYTES
 from pyraft_fast._rdb.payload import FUNCTION, KEY_METADATA, VERSION, VERSIONS
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._rdb.values import Value, read_template, read_value, skip_key_metadata, skip_module
-from pyraft_fast._rdb.writer import length, write_value
+from pyraft_fast._rdb.writer import length, value_pieces
 from pyraft_fast.errors import BadPayload
 
 NAMES: Final = (b"REDIS", b"VALKEY")
@@ -96,8 +96,10 @@ def _body(entries: Iterable[Entry], is_for_valkey: bool) -> Iterator[bytes]:
             yield bytes((DATABASE,)) + length(database)
         if entry.end_ms is not None:
             yield bytes((END_MS,)) + entry.end_ms.to_bytes(8, "little")
-        value = write_value(entry.value, 0, is_for_valkey)
-        yield value[:1] + encode_elements([entry.name]) + value[1:]
+        pieces = value_pieces(entry.value, 0, is_for_valkey)
+        first = next(pieces)  # the name goes between the type byte and the value
+        yield first[:1] + encode_elements([entry.name]) + first[1:]
+        yield from pieces
     yield bytes((END,))
 
 

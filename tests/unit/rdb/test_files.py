@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyraft_fast._rdb.files import Key, RdbLibrary
+from pyraft_fast._rdb.files import Key, RdbLibrary, read_file, write_file
+from pyraft_fast._rdb.hashes import ExpiringFields
+from pyraft_fast._rdb.reader import RdbReader
+from pyraft_fast._rdb.values import Value
 from pyraft_fast.errors import BadPayload
 from tests.unit.rdb.files import entries, named
 
@@ -44,3 +47,30 @@ def test_metadata_between_keys_is_read_or_skipped() -> None:
 def test_a_damaged_file_is_refused_with_the_reason(head: bytes, body: bytes, said: str) -> None:
     with pytest.raises(BadPayload, match=said):
         entries(body, head)
+
+
+TEXTS = [f"{number:01000}" for number in range(1000)]
+LARGE_VALUES: dict[str, Value] = {
+    "string": ("string", "a\u00e9\udcff" * 300_000),
+    "list": ("list", ["short", "long" * 100_000, *TEXTS]),
+    "zset": ("zset", [part for text in TEXTS for part in (text, 1.5)]),
+    "hash": ("hash", {text: text for text in TEXTS}),
+    "expiring": ("hash", ExpiringFields(((text, text) for text in TEXTS), {TEXTS[1]: 5000})),
+    "stream": (
+        "stream",
+        [
+            [1000, 0, 0, 0, 1000, 0, 0, 0],
+            [],
+            *([ms, 0, 2, "field", 5 * text] for ms, text in enumerate(TEXTS, 1)),
+        ],
+    ),
+}
+
+
+@pytest.mark.parametrize("is_for_valkey", [False, True])
+@pytest.mark.parametrize("name", LARGE_VALUES)
+def test_a_large_value_is_written_in_small_pieces(name: str, is_for_valkey: bool) -> None:
+    key = Key(0, name, None, LARGE_VALUES[name], "")
+    pieces = list(write_file([key], is_for_valkey))
+    assert max(map(len, pieces)) < 100_000
+    assert list(read_file(RdbReader(b"".join(pieces)))) == [key]
