@@ -5,6 +5,8 @@ from __future__ import annotations
 import http.server
 import json
 import os
+import select
+import signal
 import socket
 import socketserver
 import subprocess
@@ -343,6 +345,24 @@ def test_the_lock_example_ends_its_command_when_stopped_or_without_the_lock(
         program.communicate(timeout=30)  # `sleep` would keep the pipe open
         assert program.returncode == (143 if is_stopped else 1)
         assert client[Locks].holder("backup") is None
+
+
+def test_the_lock_example_takes_its_command_along_when_killed_or_suspended(
+    tmp_path: Path, ended: list[Cluster]
+) -> None:
+    cluster = started(tmp_path, "locks.py")
+    ended.append(cluster)
+    example = [sys.executable, EXAMPLES / "with_lock.py", cluster.leader().addr]
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+    for number in (signal.SIGKILL, signal.SIGSTOP):
+        command = [*example, number.name, "sh", "-c", "sleep 20 & echo in; wait"]
+        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as program:
+            try:
+                assert program.stdout.readline() == b"in\n"
+                program.send_signal(number)
+                assert select.select([program.stdout], [], [], 9)[0], "it outlived the lease"
+            finally:
+                program.kill()
 
 
 def test_flags_are_told_to_all_who_are_connected(tmp_path: Path, ended: list[Cluster]) -> None:
