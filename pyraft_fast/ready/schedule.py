@@ -57,6 +57,7 @@ class Schedule(Machine):
     alarms: Table[int, bool]  # one per slot; its expiry wakes the waiting callers
     passed: int = 0  # the last slot that was processed
     claim_owners: dict[str, str]  # who has last claimed each job's current run
+    next_starts: dict[str, datetime]  # where new times begin, for jobs changed during a run
 
     @write
     def every(
@@ -66,19 +67,27 @@ class Schedule(Machine):
         """Schedules a recurring job; false if the same schedule already exists.
 
         If only its times differ from those that `first` implies, `move` says whether they change.
-        By default they stay, with a warning.
+        By default they stay, with a warning. A run that has been claimed keeps its lease, and the
+        new times apply once it is done.
         """
         if not seconds > 0:
             raise CommandError(f"a job cannot run every {seconds} s")
         known = self.runs.get(name)
         if known is None or (known.every, known.body) != (seconds, body):
-            self._plan(Run(name, first or self.now + timedelta(seconds=seconds), seconds, body))
+            start = first or self.now + timedelta(seconds=seconds)
+            if known is not None and name in self.claim_owners:
+                known.every, known.body = seconds, body
+                self.next_starts[name] = start
+            else:
+                self._plan(Run(name, start, seconds, body))
             return True
-        if first is None or _is_in_series(first, seconds, known.due):
+        if first is None or _is_in_series(first, seconds, self.next_starts.get(name, known.due)):
             return False
         if move is None:
             _warn_of_unmoved(self.machine_name, name)
-        if move:
+        if move and name in self.claim_owners:
+            self.next_starts[name] = first
+        elif move:
             self._move_run(known, first, seconds)
         return bool(move)
 
@@ -98,6 +107,7 @@ class Schedule(Machine):
         self.asleep.pop(name, None)
         self.awake.pop(name, None)
         self.claim_owners.pop(name, None)
+        self.next_starts.pop(name, None)
         return self.runs.pop(name, None) is not None
 
     @write(waits=True, grows=False)
@@ -146,6 +156,9 @@ class Schedule(Machine):
             return False
         if run.every is None:
             return self.cancel(name)
+        if name in self.next_starts:
+            self._move_run(run, self.next_starts[name], run.every)
+            return True
         missed = max(0, (self.now - due).total_seconds() // run.every)
         run.due += timedelta(seconds=run.every * (missed + 1))
         self._plan(run)
@@ -180,6 +193,7 @@ class Schedule(Machine):
                 run.due = known.due + timedelta(microseconds=1)
         self.runs[run.name] = run
         self.claim_owners.pop(run.name, None)
+        self.next_starts.pop(run.name, None)
         self._sleep(run.name, run.due)
 
     def _settle_zone(self, run: Run) -> None:

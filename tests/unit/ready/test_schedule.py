@@ -73,3 +73,35 @@ def test_an_overdue_job_stays_due_when_it_moves() -> None:
         cluster.pass_time(700)
         assert jobs.every("sync", 600, first=first + timedelta(seconds=60), move=True)
         assert jobs.claim(wait=1).due == first + timedelta(seconds=660)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "body", "first_seconds", "next_seconds"),
+    [(10, "new", None, 21), (30, "old", None, 41), (10, "new", 0, 70), (10, "old", 5, 65)],
+)
+def test_a_change_applies_after_the_run_in_progress(
+    seconds: int, body: str, first_seconds: int | None, next_seconds: int
+) -> None:
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs, start = cluster[Schedule], cluster.now
+        first = None if first_seconds is None else start + timedelta(seconds=first_seconds)
+        jobs.every("report", 10, "old", start)
+        cluster.pass_time(11)
+        run = jobs.claim(owner="a")
+        assert [jobs.every("report", seconds, body, first, True) for _ in "ab"] == [True, False]
+        assert jobs.renew("report", run.due, "a")
+        assert jobs.claim(wait=50 if first else 5, owner="b") is None
+        assert jobs.done("report", run.due, "a")
+        following = jobs.claim(wait=60, owner="b")
+        assert (following.every, following.body) == (seconds, body)
+        assert (following.due - start).total_seconds() == pytest.approx(next_seconds, abs=0.5)
+
+
+def test_a_changed_run_whose_worker_died_comes_again_with_the_new_body() -> None:
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs = cluster[Schedule]
+        jobs.every("report", 3600, "old", cluster.now)
+        lost = jobs.claim(lease=5, wait=1, owner="a")
+        jobs.every("report", 3600, "new")
+        again = jobs.claim(wait=6, owner="b")
+        assert (again.due, again.body) == (lost.due, "new")

@@ -51,6 +51,7 @@ def test_a_schedule_forgets_no_job() -> None:
             set(schedule(f"schedule.{name}").live_keys()) for name in ("runs", "asleep", "awake")
         )
         claimed = set(schedule("schedule.claim_owners").live_keys())
+        claimed |= set(schedule("schedule.next_starts").live_keys())
         return asleep | awake == runs and not asleep & awake and claimed <= runs
 
     fuzz(Schedule, values=VALUES, invariant=holds, examples=examples(100))
