@@ -71,11 +71,7 @@ def run(command, lock, heartbeats):
 
 def run_with_watchdog(command, lock):
     with subprocess.Popen(
-        [sys.executable, "-c", WATCHDOG],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.DEVNULL,
-        bufsize=0,
-        start_new_session=True,
+        [sys.executable, "-c", WATCHDOG], stdin=subprocess.PIPE, bufsize=0, start_new_session=True
     ) as watchdog:
         status = run(command, lock, watchdog.stdin)
         watchdog.kill()

@@ -355,12 +355,14 @@ def test_the_lock_example_takes_its_command_along_when_killed_or_suspended(
     example = [sys.executable, EXAMPLES / "with_lock.py", cluster.leader().addr]
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     for number in (signal.SIGKILL, signal.SIGSTOP):
-        command = [*example, number.name, "sh", "-c", "sleep 20 & echo in; wait"]
-        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as program:
+        pipe = tmp_path / number.name  # only the command and its child hold it open
+        os.mkfifo(pipe)
+        command = [*example, number.name, "sh", "-c", f"exec > {pipe}; sleep 20 & echo in; wait"]
+        with subprocess.Popen(command, env=environment) as program, pipe.open("rb") as output:
             try:
-                assert program.stdout.readline() == b"in\n"
+                assert output.readline() == b"in\n"
                 program.send_signal(number)
-                assert select.select([program.stdout], [], [], 9)[0], "it outlived the lease"
+                assert select.select([output], [], [], 9)[0], "it outlived the lease"
             finally:
                 program.kill()
 
