@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import logging
 import multiprocessing
 import os
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from pyraft_fast import Index, Machine, Node, Table, read, write
-from tests.e2e.cluster import WAIT_SECONDS
+from tests.e2e.cluster import WAIT_SECONDS, eventually, free_port
 
 
 @dataclass
@@ -113,3 +117,31 @@ class Worker:
         self.process.kill()
         self.process.join()
         self._pipe.close()
+
+
+class Server:
+    """Starts workers and nodes on one folder, and ends them all."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.port = folder, free_port()
+        self.undo = contextlib.ExitStack()
+
+    def worker(self, **settings: Any) -> Worker:
+        worker = Worker(self.folder, self.port, **settings)
+        self.undo.callback(worker.kill)
+        return worker
+
+    def node(self, **settings: Any) -> Node:
+        return self.undo.enter_context(shared_node(self.folder, self.port, **settings))
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[Server]:
+    made = Server(tmp_path / ("a long path " * 10))
+    with made.undo:
+        yield made
+    eventually(lambda: not [t for t in threading.enumerate() if t.name.startswith("pyraft")])
+
+
+def owner_of(node: Node) -> int:
+    return int(node.info_fields()["process_id"])

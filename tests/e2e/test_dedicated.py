@@ -14,8 +14,7 @@ import pytest
 from pyraft_fast import Node
 from pyraft_fast.errors import StartError
 from tests.e2e.cluster import WAIT_SECONDS, eventually
-from tests.e2e.sharing import Shop, shared_node
-from tests.e2e.test_sharing import Server, owner_of, server
+from tests.e2e.sharing import Server, Shop, owner_of, server, shared_node
 
 pytestmark = pytest.mark.smoke
 __all__ = ["server"]
@@ -121,9 +120,9 @@ def test_leader_tasks_run_there_without_the_workers_connections(
 
 def test_the_worker_learns_why_the_node_cannot_start(server: Server) -> None:
     node = shared_node(server.folder, server.port, dedicated=True)
-    with socket.create_server(("127.0.0.1", server.port)):
-        with pytest.raises(StartError, match=str(server.port)):
-            node.start()
+    taken = socket.create_server(("127.0.0.1", server.port))
+    with taken, pytest.raises(StartError, match=str(server.port)):
+        node.start()
     with node:
         assert up(node) == 1
 

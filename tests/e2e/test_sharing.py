@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import shutil
 import signal
@@ -11,7 +10,6 @@ import socket
 import stat
 import subprocess
 import sys
-import threading
 import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -28,40 +26,13 @@ from pyraft_fast._calling.worker_lines import WorkerLine
 from pyraft_fast._server.relay import rendezvous
 from pyraft_fast._storage.names import calls_socket_name, socket_name
 from pyraft_fast.errors import HandlerError, NoAnswer, StartError, TryAgain
-from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually, free_port
-from tests.e2e.sharing import Item, Shop, SoldOut, Worker, shared_node
+from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually
+from tests.e2e.sharing import Item, Server, Shop, SoldOut, Worker, owner_of, server, shared_node
 from tests.support.certificates import Authority
 from tests.support.samples import sample
 
 pytestmark = pytest.mark.smoke
-
-
-class Server:
-    """Starts workers and nodes on one folder, and ends them all."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder, self.port = folder, free_port()
-        self.undo = contextlib.ExitStack()
-
-    def worker(self, **settings: Any) -> Worker:
-        worker = Worker(self.folder, self.port, **settings)
-        self.undo.callback(worker.kill)
-        return worker
-
-    def node(self, **settings: Any) -> Node:
-        return self.undo.enter_context(shared_node(self.folder, self.port, **settings))
-
-
-@pytest.fixture
-def server(tmp_path: Path) -> Iterator[Server]:
-    made = Server(tmp_path / ("a long path " * 10))
-    with made.undo:
-        yield made
-    eventually(lambda: not [t for t in threading.enumerate() if t.name.startswith("pyraft")])
-
-
-def owner_of(node: Node) -> int:
-    return int(node.info_fields()["process_id"])
+__all__ = ["server"]
 
 
 def blocked(node: Node) -> int:

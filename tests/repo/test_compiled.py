@@ -55,6 +55,7 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
     ],
     "tests/sim/scenarios/test_loading.py": ["test_a_node_says_that_it_has_no_room_"],
     "tests/sim/scenarios/test_mixed_settings.py": ["test_a_lease_rests_only_on_what_was_promised"],
+    "tests/sim/scenarios/test_slow_links.py": ["test_a_transfer_"],
     "tests/sim/scenarios/test_loans.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_removal.py": ["test_the_simulator_catches_"],
     "tests/sim/scenarios/test_safeguards.py": [

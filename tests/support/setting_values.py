@@ -65,5 +65,5 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
 }
 SWITCHES = {
     "observer", "overwrite_peer", "accept_changes", "check_machines", "protected", "tls_cluster",
-    "accept_unproven",
+    "accept_unproven", "dedicated",
 }  # fmt: skip

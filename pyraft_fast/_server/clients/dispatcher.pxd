@@ -49,3 +49,4 @@ cdef class Dispatcher:
     cdef _write(self, BoundCommand row, list words)
     cdef BoundCommand _variant_of(self, BoundCommand row, list words)
     cdef _report(self, BoundCommand row, words)
+    cdef _run_at_once(self, BoundCommand row, words)

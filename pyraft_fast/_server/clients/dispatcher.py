@@ -221,13 +221,9 @@ class Dispatcher:
             if self._window.is_full(client.answered, client.waiting):
                 self._throttled_at = front.loop.time()
                 break
-            if client.is_packed:
-                try:
-                    words = unpack_call(words, self._row_of_call)
-                except CommandError as error:
-                    client.reply(error)
-                    taken += 1
-                    continue
+            if client.is_packed and not (words := self._unpack(words)):
+                taken += 1
+                continue
             added_bytes = proposer.added_bytes
             row = self._find(words[0])
             verdict = front.gate.admit(client.caller, None if row is None else row.whole, words)
@@ -266,8 +262,7 @@ class Dispatcher:
                 row.stats.calls += 1
                 group = reader.join_noop(client, row, words, group)
             elif row.at_once:
-                row.stats.calls += 1
-                client.reply(row.function(client, words))
+                self._run_at_once(row, words)
             else:
                 if group is not None:
                     group = reader.run_joined(client, group)
@@ -280,9 +275,8 @@ class Dispatcher:
             taken += 1
             self._window.add(row, proposer.added_bytes - added_bytes)
             self._report(row, sent)
-            if client.closing or client.blocked or (row.write and proposer.full):
-                break
-            if len(client.out) > bounds.output_bytes_pause:
+            is_full = len(client.out) > bounds.output_bytes_pause or (row.write and proposer.full)
+            if is_full or client.closing or client.blocked:
                 break
         front.stats.commands += taken
         reader.run_joined(client, group)
@@ -312,6 +306,18 @@ class Dispatcher:
                 return client.rows.find(name, transaction.offset)
         row = client.known.get(name)
         return client.rows.find(name, client.offset) if row is None else row
+
+    def _run_at_once(self, row: BoundCommand, words: list[str]) -> None:
+        row.stats.calls += 1
+        self.connection.reply(row.function(self.connection, words))
+
+    def _unpack(self, words: list[str]) -> list[str]:
+        """The words of a packed call, or none if it has been refused."""
+        try:
+            return unpack_call(words, self._row_of_call)
+        except CommandError as error:
+            self.connection.reply(error)
+            return []
 
     def _row_of_call(self, name: str) -> Any:
         return self._find(name)

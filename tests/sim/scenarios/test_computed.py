@@ -254,7 +254,7 @@ def test_an_error_keeps_its_class_attributes_and_line_on_a_follower(cluster: Clu
     assert isinstance(raised.value, HandlerError)
     assert (raised.value.item, raised.value.left) == (Item(3), 0)
     remote = raised.value.__cause__.__cause__
-    assert isinstance(remote, RemoteTraceback) and str(remote).endswith(", in fail")
+    assert isinstance(remote, RemoteTraceback) and ", in fail\n    raise SoldOut(" in str(remote)
     with pytest.raises(Refused) as refused:
         cluster.request(cluster.follower(), "shop.fail", "")
     assert type(refused.value) is Refused and refused.value.wire() == "REFUSED no name"

@@ -24,40 +24,14 @@ from typing_extensions import NotRequired, Self, TypedDict
 
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._values import notices
-from pyraft_fast.machines._values.arguments import ArgumentIntake
-from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.value_type import ValueType
-
-
-def form_of(kind: Any) -> ValueType:
-    return ValueType(kind, "test", annotated=kind)
-
-
-def stored(kind: Any, value: Any) -> Any:
-    form = form_of(kind)
-    return form.fetch(form.keep(value, has_limits=True))
-
-
-def sent(kind: Any, value: Any) -> Any:
-    form = ValueType(kind, "test", annotated=kind, is_argument=True)
-    word = decode(encode(form.plain(value)))
-    return form.read(ArgumentIntake(form, "value").prepare(word, True), True)
-
-
-def answered(kind: Any, value: Any) -> Any:
-    form = form_of(kind)
-    return form.take(form.reply(value, True))
-
+from pyraft_fast.machines._values.plain import encode
+from tests.unit.machines.values.ways import answered, form_of, model, sent, stored
 
 WAYS = stored, sent, answered
 
 
 def subclass(base: type) -> Any:
     return type("Special", (base,), {"__str__": lambda self: "another text"})
-
-
-def model(kind: Any, default: Any = ..., **config: Any) -> Any:
-    return create_model("Holder", value=(kind, default), __config__=config)
 
 
 class Address(TypedDict):

@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import BaseModel
 
-from tests.unit.machines.values.test_exactness import form_of, model, sent, stored
+from tests.unit.machines.values.ways import form_of, model, sent, stored
 
 
 class Seasonal(tzinfo):

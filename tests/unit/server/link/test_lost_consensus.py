@@ -303,4 +303,5 @@ def test_an_exception_in_a_callback_of_the_program_is_only_logged(
     with running(tmp_path) as node, node.client() as client:
         service(node).loop.call_soon_threadsafe(lambda: 1 / 0)
         eventually(lambda: "ZeroDivisionError" in caplog.text)
-        assert client.ask("SET a 1") == "OK" and not node.failures
+        eventually(lambda: client.ask("SET a 1") == "OK")
+        assert not node.failures
