@@ -1,6 +1,6 @@
 """What a handler changed, in 64 bits: the keyspace that notes touched keys, and value digests."""
 
-from collections.abc import Callable, ItemsView, Iterable, Iterator, Sequence, ValuesView
+from collections.abc import Callable, ItemsView, Iterable, Iterator, KeysView, Sequence, ValuesView
 from typing import Any, Final, final
 
 from typing_extensions import disjoint_base
@@ -218,3 +218,8 @@ class DigestedRow:
         self, row: Any, tracker: KeyTracker, data: Keyspace, deadlines: Keyspace, /
     ) -> None: ...
     def function(self, node: Any, words: Any, /) -> Any: ...
+
+def remaining_keys(data: Keyspace, keys: list[str]) -> Iterator[str]: ...
+
+class LiveKeys(KeysView[str]):
+    def __reversed__(self) -> Iterator[str]: ...

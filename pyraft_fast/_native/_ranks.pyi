@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from typing import Any, final
 
+__pyx_capi__: dict[str, object]  # what other compiled modules call directly
+
 @final
 class Ranks:
     def __new__(cls, items: Iterable[tuple[str, float]] = (), /) -> Ranks: ...

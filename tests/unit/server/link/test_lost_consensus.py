@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -301,7 +302,6 @@ def test_an_exception_in_a_callback_of_the_program_is_only_logged(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     with running(tmp_path) as node, node.client() as client:
-        service(node).loop.call_soon_threadsafe(lambda: 1 / 0)
+        node.in_loop(lambda: asyncio.get_running_loop().call_soon(lambda: 1 / 0))
         eventually(lambda: "ZeroDivisionError" in caplog.text)
-        eventually(lambda: client.ask("SET a 1") == "OK")
-        assert not node.failures
+        assert client.ask("SET a 1") == "OK" and not node.failures

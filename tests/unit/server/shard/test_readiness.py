@@ -22,7 +22,7 @@ def test_a_node_is_behind_only_if_it_stays_behind(tmp_path: Path, source: str) -
         eventually(lambda: not readiness.why_not())
 
         def second() -> str:
-            readiness.second_passed({source: 5000})
+            readiness.second_passed({source: 5000, "last": 5000})
             return readiness.why_not()
 
         at_once, later = node.in_loop(lambda: (second(), second()))
