@@ -18,7 +18,6 @@ from copy import copy
 from itertools import chain
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._calling.answers import unwrap_once
 from pyraft_fast._calling.failures import failure_of, failures_with
 from pyraft_fast._calling.operation import READ, CommandKind, Operation
 from pyraft_fast._calling.sessions import ClusterClock, Sessions, farewells
@@ -296,8 +295,8 @@ class ClusterOperation(Operation):
                 return unpack_plain(reply)
             except (TypeError, ValueError, RecursionError) as error:
                 return CommandError(f"{self.name} ran, but its answer cannot be read: {error}")
-        if self.kind.method is not None and type(reply) is dict and [*reply] == [IN_PROCESS]:
-            return unwrap_once(reply)
+        if self.kind.method is not None and isinstance(reply, dict) and [*reply] == [IN_PROCESS]:
+            return reply[IN_PROCESS]  # an earlier release leaves a first answer wrapped
         return reply
 
     def _error_in(self, reply: ReplyError) -> RaftException:

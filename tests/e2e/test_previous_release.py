@@ -28,12 +28,12 @@ def restart_all(made: Cluster, env: dict[str, str]) -> None:
 
 
 @pytest.mark.timeout(600)  # the release may have to be built first
-@pytest.mark.parametrize("level", [LEVEL_MIN, LEVEL_MIN - 1])
+@pytest.mark.parametrize("level", [LEVEL - 1, LEVEL - 2])
 def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
     tmp_path: Path, level: int
 ) -> None:
     """A cluster that has never finished its last upgrade begins at a lower `level`."""
-    made, old = Cluster(tmp_path, 3, JOURNAL), released(PREVIOUS[LEVEL_MIN])
+    made, old = Cluster(tmp_path, 3, JOURNAL), released(PREVIOUS[LEVEL - 1])
 
     def swap(node: Node, env: dict[str, str]) -> None:
         assert node.stop() == 0
@@ -59,7 +59,7 @@ def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
             for env in ({}, old, {}):
                 swap(second, env)
                 swap(third, env)
-            assert {node.info()["raft_level"] for node in made.nodes} == {str(LEVEL_MIN)}
+            assert {node.info()["raft_level"] for node in made.nodes} == {str(level)}
             assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
             swap(first, {})
         finally:
