@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from math import ceil
 from typing import Final, TextIO
 
 SHOW_SECONDS: Final = 0.1
@@ -70,3 +71,9 @@ def size_of(nbytes: float) -> str:
         nbytes /= 1000
         unit += 1
     return f"{nbytes:.0f} {UNITS[unit]}" if unit < 2 else f"{nbytes:.1f} {UNITS[unit]}"
+
+
+def time_left(seconds: float) -> str:
+    """An estimate in words, rounded up: "40 s left" or "3 min left"."""
+    whole = ceil(seconds)
+    return f"{whole} s left" if whole < 120 else f"{ceil(whole / 60)} min left"

@@ -13,6 +13,7 @@ from typing import Any
 from pyraft_fast._calling.answers import error_line, unwrap_once
 from pyraft_fast._commands.data.once import NAME, WRAPPED_AT
 from pyraft_fast._commands.spec import Source
+from pyraft_fast._commands.words import raw, text
 from pyraft_fast._limits import ARGC_MAX
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.plain import to_json
@@ -32,14 +33,14 @@ def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
     if row.whole.spec.source is not Source.MACHINE:  # other commands rely on getting text
         raise CommandError("this connection carries only calls to machines")
     try:
-        arguments = unpack_plain(words[-1].encode("utf-8", "surrogateescape"))
+        arguments = unpack_plain(raw(words[-1]))
     except (TypeError, ValueError, RecursionError) as error:
         raise CommandError(f"the arguments are not valid msgpack: {error}") from None
     if type(arguments) is not list or len(arguments) > ARGC_MAX:
         raise CommandError(f"the arguments are a list of at most {ARGC_MAX:,} values")
     for at, argument in enumerate(arguments):
         if type(argument) is bytes and argument.startswith(PREPARED):  # it would skip its checks
-            arguments[at] = argument.decode("utf-8", "surrogateescape")
+            arguments[at] = text(argument)
     return words[:-1] + arguments
 
 
@@ -61,7 +62,7 @@ def as_text(word: Any) -> str:
     if type(word) is str:
         return word
     if type(word) is bytes:
-        return word.decode("utf-8", "surrogateescape")
+        return text(word)
     try:
         return to_json(word)
     except (TypeError, ValueError, OverflowError, RecursionError):

@@ -1,4 +1,4 @@
-"""What a worker and the node of its server send each other about calls.
+"""The messages about calls between a worker and the node of its server.
 
 A frame is a length and a list of messages, each a list of plain data. From the worker:
 
@@ -18,6 +18,7 @@ From the node, in any order:
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast.protocol._plain import unpack_plain
@@ -34,6 +35,17 @@ def frame_of(messages: list[bytes]) -> bytes:
     return HEAD.pack(len(body) + HEAD.size - LENGTH.size, ARRAY, len(messages)) + body
 
 
+def take_frames(pending: bytearray) -> Iterator[bytearray]:
+    """Remove the complete frames from the front of a buffer, and yield each without its length."""
+    while len(pending) >= LENGTH.size:
+        end = LENGTH.size + LENGTH.unpack_from(pending)[0]
+        if len(pending) < end:
+            return
+        body = pending[LENGTH.size : end]
+        del pending[:end]
+        yield body
+
+
 class FrameReader:
     """Turns the bytes of a connection into messages."""
 
@@ -42,13 +54,8 @@ class FrameReader:
 
     def feed(self, data: bytes) -> list[Any]:
         """The messages that are complete with these bytes."""
-        pending = self._pending
-        pending += data
+        self._pending += data
         messages = []
-        while len(pending) >= LENGTH.size:
-            end = LENGTH.size + LENGTH.unpack_from(pending)[0]
-            if len(pending) < end:
-                break
-            messages += unpack_plain(pending[LENGTH.size : end])
-            del pending[:end]
+        for body in take_frames(self._pending):
+            messages += unpack_plain(body)
         return messages

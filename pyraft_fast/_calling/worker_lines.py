@@ -39,6 +39,7 @@ from pyraft_fast._calling.worker_frames import (
     FrameReader,
     frame_of,
 )
+from pyraft_fast._ipc.loop import soon
 from pyraft_fast._platform import NO_SIGPIPE
 from pyraft_fast.errors import CommandError, RaftException, ReplyError, TryAgain, Uncertain
 from pyraft_fast.protocol._plain import pack_plain
@@ -84,8 +85,7 @@ class WorkerLine:
         if self.loop is asyncio._get_running_loop():
             function(*arguments)
         elif self.loop is not None:
-            with contextlib.suppress(RuntimeError):  # it is closed
-                self.loop.call_soon_threadsafe(function, *arguments)
+            soon(self.loop, function, *arguments)
 
     # Sending
 

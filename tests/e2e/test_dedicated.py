@@ -12,19 +12,13 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast import Node
+from pyraft_fast._platform import describe_process
 from pyraft_fast.errors import StartError
-from tests.e2e.cluster import WAIT_SECONDS, eventually
+from tests.e2e.cluster import WAIT_SECONDS, alive, eventually
 from tests.e2e.sharing import Server, Shop, owner_of, server, shared_node
 
 pytestmark = pytest.mark.smoke
 __all__ = ["server"]
-
-
-def is_running(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
 
 
 def up(node: Node) -> int:
@@ -48,7 +42,7 @@ def test_the_node_outlives_any_worker_and_stops_before_the_last(server: Server) 
     assert (third.run(up), third.run(process_of)) == (2, pid)
     third.end()
     assert not any(path.is_socket() for path in server.folder.iterdir()), "it has stopped cleanly"
-    eventually(lambda: not is_running(pid))
+    eventually(lambda: not alive(pid))
     assert up(server.node(dedicated=True)) == 3
 
 
@@ -56,7 +50,7 @@ def test_the_node_stops_when_all_workers_are_killed(server: Server) -> None:
     worker = server.worker(dedicated=True)
     pid = worker.run(process_of)
     worker.kill()
-    eventually(lambda: not is_running(pid))
+    eventually(lambda: not alive(pid))
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
@@ -73,7 +67,7 @@ def test_writes_happen_once_when_the_nodes_process_ends(server: Server, number: 
         try:
             eventually(lambda: len(counts) > 20)
             os.kill(pid, number)
-            eventually(lambda: not is_running(pid))
+            eventually(lambda: not alive(pid))
             enough = len(counts) + 20
             eventually(lambda: len(counts) > enough)
         finally:
@@ -96,9 +90,8 @@ def test_a_worker_with_newer_code_replaces_the_process(
     module.write_text("VERSION = 'two'\n")
     new = server.worker(dedicated=True)
     assert (new.run(up), old.run(up)) == (1, 2)
-    stat = Path(f"/proc/{old.run(process_of)}/stat").read_text()
-    assert int(stat.rpartition(")")[2].split()[1]) == new.pid
-    eventually(lambda: not is_running(pid))
+    assert describe_process(old.run(process_of)).parent == new.pid
+    eventually(lambda: not alive(pid))
 
 
 def test_leader_tasks_run_there_without_the_workers_connections(
@@ -133,4 +126,4 @@ def test_the_shutdown_command_stops_the_node_in_all_workers(server: Server) -> N
     with socket.create_connection(("127.0.0.1", server.port)) as client:
         client.sendall(b"SHUTDOWN\r\n")
         assert node.join(WAIT_SECONDS)
-    eventually(lambda: not is_running(pid))
+    eventually(lambda: not alive(pid))

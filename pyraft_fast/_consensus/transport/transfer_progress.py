@@ -6,10 +6,9 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
-from math import ceil
 from typing import Final
 
-from pyraft_fast._progress import size_of
+from pyraft_fast._progress import size_of, time_left
 
 LOG_SECONDS: Final = 5.0
 SAMPLES_MAX: Final = 32  # the rate is that of the last chunks, since a link's speed changes
@@ -46,5 +45,5 @@ class TransferProgress:
         since, had_bytes = self._samples[0]
         if self._done_bytes <= had_bytes:
             return ""
-        seconds = ceil(left_bytes * (self._time() - since) / (self._done_bytes - had_bytes))
-        return f", {seconds} s left" if seconds < 120 else f", {ceil(seconds / 60)} min left"
+        seconds = left_bytes * (self._time() - since) / (self._done_bytes - had_bytes)
+        return f", {time_left(seconds)}"

@@ -24,6 +24,7 @@ from pyraft_fast._calling.worker_frames import (
     FrameReader,
     frame_of,
 )
+from pyraft_fast._ipc.loop import soon
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.clients.calls import Call, late_answer
 from pyraft_fast._server.clients.front import Front
@@ -201,10 +202,7 @@ class WorkerConnection(Origin):
             self._front.flush_soon()
 
     def reply_from_any_thread(self, call: WorkerCall, value: object) -> None:
-        try:
-            self._front.loop.call_soon_threadsafe(self.reply, call, value)
-        except RuntimeError:  # the loop is closed, and so is the connection
-            return
+        soon(self._front.loop, self.reply, call, value)
 
     def _encode(self, call: WorkerCall, value: object) -> bytes:
         if isinstance(value, BaseException):

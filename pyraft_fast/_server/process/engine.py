@@ -438,7 +438,7 @@ class Engine:
             future.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
             return future
         if self.remote is not None and (remote := self.elsewhere()) is not None:
-            return remote.submit([*words], offset, blocks)
+            return remote.submit(words, offset, blocks)
         return self.submit_here(words, offset)
 
     def in_handler(self) -> bool:

@@ -46,7 +46,7 @@ STATUS_SECONDS: Final = 1.0
 
 
 class WorkerPort(NamedTuple):
-    """Where the other workers of a web server connect, and the check of each connection."""
+    """The socket for a web server's other workers, and the check of each connection."""
 
     listener: socket.socket
     admits: Callable[[socket.socket], bool]

@@ -203,9 +203,8 @@ class ShutdownSequence:
         now = service.loop.time()
         if now >= self._silent_at:
             self._front.close_clients()
-        if (
-            self._front.clients or self._front.workers
-        ) and now < self._silent_at + UNREAD_SECONDS_MAX:
+        has_connections = bool(self._front.clients or self._front.workers)
+        if has_connections and now < self._silent_at + UNREAD_SECONDS_MAX:
             service.loop.call_later(POLL_SECONDS, self._close)
             return
         if self._ports is not None:

@@ -21,14 +21,12 @@ From the owner:
 from __future__ import annotations
 
 import asyncio
-import struct
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast._calling.answers import error_line
 from pyraft_fast._calling.objects import pack, unpack
-
-LENGTH: Final = struct.Struct("!Q")
+from pyraft_fast._calling.worker_frames import LENGTH, take_frames
 
 
 def frame(*message: object) -> bytes:
@@ -69,14 +67,9 @@ class Channel(asyncio.Protocol):
         self.has_space.set()
 
     def data_received(self, data: bytes) -> None:
-        pending = self._input
-        pending += data
-        while len(pending) >= LENGTH.size:
-            end = LENGTH.size + LENGTH.unpack_from(pending)[0]
-            if len(pending) < end:
-                return
-            name, *fields = unpack(pending[LENGTH.size : end])
-            del pending[:end]
+        self._input += data
+        for body in take_frames(self._input):
+            name, *fields = unpack(body)
             handle: Callable[..., None] = getattr(self, f"on_{name}")
             handle(*fields)
 

@@ -15,7 +15,6 @@ import socket
 import stat
 import sys
 import threading
-from collections.abc import Callable
 from typing import Final, NoReturn, Protocol
 
 from pyraft_fast._fork import fork_to_last
@@ -26,14 +25,13 @@ from pyraft_fast.errors import ConfigError, RaftException, StartError
 
 logger = get_logger(__name__)
 
-STARTED: Final = b"+"
-ERRORS: Final = {b"c": ConfigError, b"s": StartError}  # the first byte of any other report
+STARTED, CONFIG_ERROR, START_ERROR = b"+", b"c", b"s"  # the first byte of a report
 # The terminal sends these to the whole server. The node stops after the last worker.
 LEFT_TO_WORKERS: Final = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP)
 
 
 class DedicatedNode(Protocol):
-    """What the new process does, in this order."""
+    """The steps that the new process takes, in this order."""
 
     def start_dedicated(self, lock_fd: int) -> None:
         """Start the node. `lock_fd` holds the folder's lock."""
@@ -68,7 +66,8 @@ class Launch:
             return
         with self._socket.makefile(encoding="utf-8", errors="replace") as report:
             text = report.read()
-        raise ERRORS.get(kind, StartError)(text or "the node's process ended while it started")
+        error = ConfigError if kind == CONFIG_ERROR else StartError
+        raise error(text or "the node's process ended while it started")
 
     def close(self) -> None:
         self._socket.close()
@@ -84,7 +83,7 @@ def _run(node: DedicatedNode, lock_fd: int, launcher: socket.socket) -> NoReturn
     try:
         _release_connections(kept=launcher.fileno())
         _reset_signals()
-        if _start(lambda: node.start_dedicated(lock_fd), launcher):
+        if _start(node, lock_fd, launcher):
             with launcher, contextlib.suppress(OSError):
                 launcher.sendall(STARTED)
                 launcher.recv(1)
@@ -99,11 +98,11 @@ def _run(node: DedicatedNode, lock_fd: int, launcher: socket.socket) -> NoReturn
         os._exit(status)  # the stack and the `atexit` functions are the worker's
 
 
-def _start(start: Callable[[], None], launcher: socket.socket) -> bool:
+def _start(node: DedicatedNode, lock_fd: int, launcher: socket.socket) -> bool:
     try:
-        start()
+        node.start_dedicated(lock_fd)
     except RaftException as error:
-        kind = b"c" if isinstance(error, ConfigError) else b"s"
+        kind = CONFIG_ERROR if isinstance(error, ConfigError) else START_ERROR
         launcher.sendall(kind + str(error).encode(errors="replace"))
         return False
     return True

@@ -291,7 +291,9 @@ class SharedNode:
 
     def start_dedicated(self, lock_fd: int) -> None:
         """See `dedicated.DedicatedNode`."""
-        self._is_child, self._engine.remote, self._lock_fd = False, None, lock_fd
+        self._is_child = False  # `forked` has made this process a client
+        self._engine.remote = None
+        self._lock_fd = lock_fd
         self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
         self._serve_forked(self._own)
 

@@ -11,11 +11,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from math import ceil
 from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED, Candidacy, ReadinessReport
+from pyraft_fast._progress import time_left
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.shard.shard import Shard
 
@@ -156,8 +156,9 @@ class Readiness:
         missing = self._missing.copy()
         if not missing or missing[-1] >= missing[0]:
             return ""
-        seconds = ceil(missing[-1] * (len(missing) - 1) / (missing[0] - missing[-1]))
-        return f", {seconds} s left" if seconds < 120 else f", {ceil(seconds / 60)} min left"
+        gained_entries = missing[0] - missing[-1]
+        sampled_seconds = len(missing) - 1
+        return f", {time_left(missing[-1] * sampled_seconds / gained_entries)}"
 
     def _disputed(self) -> str:
         """The slots with two owners or none. Only a leader can tell, since a follower may lag."""

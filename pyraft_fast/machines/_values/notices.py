@@ -16,7 +16,7 @@ _FIELDS: Final[WeakKeyDictionary[Any, dict[str, Place]]] = WeakKeyDictionary()
 
 
 class Place:
-    """Where a program declares a type: in a field, a parameter or a machine's attribute."""
+    """A field, parameter or machine attribute for which a program declares a type."""
 
     def __init__(self, title: str) -> None:
         self.title = title

@@ -86,7 +86,7 @@ class TreeBuilder:
             with contextlib.suppress(TypeError):
                 return Foreign(hint, self._place)
             raise
-        # Release 0.6 does not know `Self`. Where it could leave a type to pydantic for that reason,
+        # Release 0.6 does not know `Self`. If it left a type to pydantic for that reason,
         # the stored data and the catalog have pydantic's form.
         if self._self_users and not self._self_users.isdisjoint(codec.bare.walk(set())):
             with contextlib.suppress(TypeError):

@@ -1,4 +1,4 @@
-"""A node of release 0.6 gets a client's calls as text. What would arrive changed is refused."""
+"""A node of release 0.6 gets a client's calls as text. The client refuses lossy arguments."""
 
 from __future__ import annotations
 
