@@ -28,12 +28,14 @@ def restart_all(made: Cluster, env: dict[str, str]) -> None:
 
 
 @pytest.mark.timeout(600)  # the release may have to be built first
-@pytest.mark.parametrize("level", [LEVEL - 1, LEVEL - 2])
+@pytest.mark.parametrize("behind", [0, 1])
+@pytest.mark.parametrize("release", range(LEVEL_MIN, LEVEL))
 def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
-    tmp_path: Path, level: int
+    tmp_path: Path, release: int, behind: int
 ) -> None:
-    """A cluster that has never finished its last upgrade begins at a lower `level`."""
-    made, old = Cluster(tmp_path, 3, JOURNAL), released(PREVIOUS[LEVEL - 1])
+    """A cluster that has never finished its last upgrade begins a level `behind` its release."""
+    level = release - behind
+    made, old = Cluster(tmp_path, 3, JOURNAL), released(PREVIOUS[release])
 
     def swap(node: Node, env: dict[str, str]) -> None:
         assert node.stop() == 0
@@ -59,7 +61,8 @@ def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
             for env in ({}, old, {}):
                 swap(second, env)
                 swap(third, env)
-            assert {node.info()["raft_level"] for node in made.nodes} == {str(level)}
+            levels = {node.info()["raft_level"] for node in made.nodes}
+            assert levels == {str(max(level, LEVEL_MIN))}
             assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
             swap(first, {})
         finally:
