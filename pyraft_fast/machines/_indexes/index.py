@@ -115,27 +115,30 @@ class Index(Generic[V]):
 
     @_warning_of_lone_bound
     def values(
-        self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
-    ) -> list[V]:
-        """The values from `low` to `high`. A write may change them in place."""
+        self, low: Any = None, high: Any = None, *, limit: int | None = None, offset: int = 0,
+        reverse: bool = False,
+    ) -> list[V]:  # fmt: skip
+        """The values from `low` to `high`, after the first `offset`. A write may change them."""
         query = self._query(low, high)
-        return [*map(query.fetch, query.names(reverse, limit))]
+        return [*map(query.fetch, query.names(reverse, limit, offset))]
 
     @_warning_of_lone_bound
     def keys(
-        self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
-    ) -> list[Any]:
+        self, low: Any = None, high: Any = None, *, limit: int | None = None, offset: int = 0,
+        reverse: bool = False,
+    ) -> list[Any]:  # fmt: skip
         """The keys that these items have in their table."""
         query = self._query(low, high)
-        return [*map(query.table.key_of, query.names(reverse, limit))]
+        return [*map(query.table.key_of, query.names(reverse, limit, offset))]
 
     @_warning_of_lone_bound
     def items(
-        self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
-    ) -> list[tuple[Any, V]]:
+        self, low: Any = None, high: Any = None, *, limit: int | None = None, offset: int = 0,
+        reverse: bool = False,
+    ) -> list[tuple[Any, V]]:  # fmt: skip
         """Their keys and values."""
         query = self._query(low, high)
-        return [*map(query.item, query.names(reverse, limit))]
+        return [*map(query.item, query.names(reverse, limit, offset))]
 
     @_warning_of_lone_bound
     def count(self, low: Any = None, high: Any = None) -> int:
@@ -339,9 +342,13 @@ class Query:
         """The key and the value of an item."""
         return self.table.key_of(name), self.fetch(name)
 
-    def names(self, reverse: bool, limit: int | None) -> Iterator[str]:
-        """The names of the first items."""
-        return map(name_in, self._entries(reverse, limit))
+    def names(self, reverse: bool, limit: int | None, offset: int = 0) -> Iterator[str]:
+        """The names of up to `limit` items that follow the first `offset`."""
+        if offset < 0:
+            raise ValueError(f"an offset cannot be negative, as {offset} is")
+        if limit is not None and limit > 0:
+            limit = min(limit + offset, sys.maxsize)
+        return map(name_in, self._entries(reverse, limit)[offset:])
 
     def _entries(self, reverse: bool, limit: int | None) -> list[bytes]:
         table, touched, order = self.table, self._touched, self._order

@@ -65,6 +65,31 @@ def test_a_lone_positional_bound_stays_a_range_and_warns_once(method, caplog):
     assert f"by[value].{method}()" in warning and f"by.{method}(low=value)" in warning
 
 
+@pytest.mark.parametrize("reverse", [False, True])
+@pytest.mark.parametrize("limit", [None, 0, 3])
+@pytest.mark.parametrize("offset", [0, 2, 299, 300, 2**70])
+def test_an_offset_skips_the_first_items(offset, limit, reverse):
+    def ask(m):
+        pairs = sorted(m.t.items(), key=lambda pair: pair[1], reverse=reverse)[offset:][:limit]
+        options = {"limit": limit, "offset": offset, "reverse": reverse}
+        assert m.by.items(**options) == pairs
+        assert [*zip(m.by.keys(**options), m.by.values(**options), strict=True)] == pairs
+
+    def change_and_ask(m):
+        del m.t[1], m.t[298]
+        m.t.update({300: -1, 301: 1000})
+        ask(m)
+
+    run = filled([*range(300)], by=Index("t"))
+    run(ask)
+    run(change_and_ask)
+
+
+def test_a_negative_offset_is_an_error():
+    with pytest.raises(ValueError, match="offset cannot be negative"):
+        users()(lambda m: m.by.keys(offset=-1))
+
+
 def test_assigning_to_a_selection_is_an_error():
     run = users()
     with pytest.raises(AttributeError, match=r"set token on by\[...\].get\(\)"):
