@@ -50,6 +50,9 @@ class Office(Machine):
     locks: Leases[str, str]
     promised_ms: int = 0
     done: dict[str, int]
+    walks: int = 0
+    files: dict[str, int]  # the last walk that has seen each, or minus the one that it was added in
+    files_in_order: Index[int] = Index.by_key("files")
 
     @write
     def beat(self, seconds: float = 0) -> None:
@@ -101,6 +104,26 @@ class Office(Machine):
     @write
     def claim(self, name: str, email: str) -> None:
         self.accounts[name] = Account(email)
+
+    @write
+    def toggle_file(self, name: str) -> None:
+        if self.files.pop(name, None) is None:
+            self.files[name] = -self.walks
+        if "walk" not in self.timers:
+            self.walks += 1
+            self.walk()
+
+    @write
+    def walk(self, after: str | None = None) -> None:
+        page = self.files_in_order.page_items(after=after, limit=2)
+        for name, walk in page.items:
+            if walk == self.walks:
+                self.wrong.append(f"walk {walk} has seen {name} twice")
+            self.files[name] = self.walks
+        if page.next:
+            self.timers.after(0.01, key="walk").walk(page.next)
+        elif any(abs(walk) != self.walks for walk in self.files.values()):
+            self.wrong.append(f"walk {self.walks} has missed a file")
 
     @write
     def lock(self, owner: str) -> bool:
@@ -172,6 +195,11 @@ class Alarms(OfficeKind):
     def begin(self) -> None:
         self.answers: dict[str, Any] = {}
         self.repeat(self._plan, 0.03)
+        self.repeat(self._toggle, 0.1)
+
+    async def _toggle(self, client: Client) -> None:
+        """Change the dict that a job walks in steps. The machine checks each walk itself."""
+        await client.ask("office.toggle_file", f"file {self.random.randrange(12)}")
 
     async def _plan(self, client: Client) -> None:
         key, name = self.key(f"alarm {self.random.randrange(3)}"), self.next_name()

@@ -157,7 +157,8 @@ def write(
     again on the leader, so chance must not decide whether it changes anything.
 
     `since=1` promises that its arguments and answer have meant the same since version 1. Callers of
-    any of those versions are then served throughout a rollout.
+    any of those versions are then served throughout a rollout. A class can state it for all its
+    commands.
 
     An `internal` command can be called only by the node's own program, and not by clients.
     """
@@ -236,10 +237,14 @@ class Machine:
     cluster is upgraded; `converts` and `migrate` carry their state over. `drops` names fields of
     the previous version whose data are to be deleted, or removed fields of records, as in
     "tickets[].legacy".
+
+    `since` is the default for all commands of the class, including inherited ones; see `write`.
+    A command whose meaning has changed later states its own.
     """
 
     machine_name: ClassVar[str]
     machine_version: ClassVar[int]
+    machine_since: ClassVar[int | None]
     machine_earlier: ClassVar[Sequence[type[Machine]]]
     machine_drops: ClassVar[Sequence[str]]
     _work: MachineTransaction
@@ -250,12 +255,13 @@ class Machine:
 
     def __init_subclass__(
         cls, name: str | None = None, version: int = 0, earlier: Sequence[type[Machine]] = (),
-        drops: Sequence[str] = (), **kwargs: Any,
+        drops: Sequence[str] = (), since: int | None = None, **kwargs: Any,
     ) -> None:  # fmt: skip
         super().__init_subclass__(**kwargs)
         check_names(cls, cls.__dict__)
         cls.machine_name = cls.__name__.lower() if name is None else name
         cls.machine_version = version
+        cls.machine_since = since
         cls.machine_earlier = tuple(earlier)
         cls.machine_drops = (drops,) if isinstance(drops, str) else tuple(drops)
         if not _NAME.fullmatch(cls.machine_name) or len(cls.machine_name) > NAME_LENGTH_MAX // 2:

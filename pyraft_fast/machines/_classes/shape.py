@@ -588,7 +588,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     returned = _with_names(command.method, "return", hints.get("return", Any), called)
     answer = ValueType(bind(returned, kind, name), f"{called}, its answer")
     version = kind.machine_version or 1
-    since = version if command.since is None else command.since
+    since = _since(kind, name, command)
     if type(since) is not int or not 1 <= since <= version:
         raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
     method = Method(
@@ -597,6 +597,20 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         command.is_idle,
     )  # fmt: skip
     return _unless_renumbered(kind, name, method) if since < version else method
+
+
+def _since(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> int:
+    """The command's own `since`, or else that of the nearest class that has the command.
+
+    A base class does not vouch for a command that its subclass adds or overrides.
+    """
+    if command.since is not None:
+        return command.since
+    for cls in kind.__mro__:
+        since: int | None = vars(cls).get("machine_since")
+        if since is not None and inspect.getattr_static(cls, name, None) is command:
+            return since
+    return kind.machine_version or 1
 
 
 def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method:

@@ -26,6 +26,7 @@ from pyraft_fast.machines._values.value_type import ValueType
 
 TOP: Final = b"\xff"  # after a prefix, greater than all entries that have it
 NONE: Final = sort_key(None)
+BY_KEY: Final = ("@key",)  # the fields of an index without columns, in which only the keys count
 NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
 ORDERED: Final = frozenset({str, int, bool, bytes, date, timedelta, type(None)})  # as they are
 # As text, "10" comes before "9".
@@ -181,7 +182,9 @@ class Layout:
 
     def __init__(self, form: ValueType, fields: tuple[str, ...]) -> None:
         self.fields = fields
-        self.columns = [Column(form, field) for field in fields or ("",)]
+        self.columns = []
+        if fields != BY_KEY:
+            self.columns = [Column(form, field) for field in fields or ("",)]
         many = [column for column in self.columns if column.split is not None]
         if len(many) > 1:
             raise TypeError("an index can cover the elements of only one list")
@@ -212,6 +215,8 @@ class Layout:
         Returns None if they have other types than the fields.
         """
         prefix, parts = b"", equal + (given if isinstance(given, tuple) else (given,))
+        if not self.steps and parts != (None,):
+            raise TypeError("an index by key takes no value or range; look the key up in its dict")
         for at, part in enumerate(parts[: len(self.steps)]):
             if part is None and at >= len(equal):
                 break

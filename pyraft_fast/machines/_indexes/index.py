@@ -16,6 +16,7 @@ from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import name_in
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._indexes.entries import (
+    BY_KEY,
     TOP,
     Layout,
     count_equal,
@@ -84,6 +85,14 @@ class Index(Generic[V]):
         self.table = table
         self.fields = fields
         self.unique = unique
+
+    @classmethod
+    def by_key(cls, table: str) -> Index[V]:
+        """An index of all items in the order of their keys, for walking a dict page by page.
+
+        An item keeps its place however it changes. Keys with several parts are sorted as text.
+        """
+        return cls(table, *BY_KEY)
 
     def __repr__(self) -> str:
         return f"Index{(self.table, *self.fields)!r}" + ", unique" * self.unique

@@ -57,7 +57,7 @@ def _undeclared(lineage: Lineage) -> Iterator[str]:
         yield (
             f"{lineage.name}.{field} is no longer declared, and its data stay; if no later release "
             f"needs them, give the class version={version + 1} and drops=[{field!r}] to delete "
-            f"them, with the present class in earlier=[...] and since={version} on its commands. "
+            f"them, with since={version} and the present class in earlier=[...]. "
             f"Version {version + 1} must not repeat the converters, `migrate` or `drops` of "
             f"version {version}, which have run already"
         )
