@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from enum import Enum
 from itertools import islice
 from typing import Any, Final, get_args, get_origin
@@ -58,6 +58,8 @@ class Foreign(Scalar):
             if not isinstance(value, list) and purpose.is_strict and purpose.warns:
                 notices.warn_as_plain(self.place, type(value).__name__, "Iterable")
             value = _listed(value)
+        if purpose.warns and isinstance(value, Iterator):
+            notices.warn_used_up(self.place, type(value).__name__)
         data = self._data_of(value, purpose)
         if purpose.is_legacy:
             self._check_as_legacy(value, data, purpose)
@@ -93,6 +95,8 @@ class Foreign(Scalar):
         if self._is_input_for(value, back, purpose):
             again = self.lift(self._data_of(back, purpose), purpose)
             if is_same(back, again):
+                if purpose.is_stored and purpose.warns:
+                    notices.warn_parsed(self.place, type(value).__name__, title_of(self.cls))
                 return
         advice = ": declare a list or a dict" if _hides_parts(self.cls) else ""
         raise _changed(value, back, advice)

@@ -79,6 +79,7 @@ class Model(PydanticCodec):
         super().set_fields(fields)
         self._extras = Anything(notices.place_of(self.cls, "model_extra"))
         self._examined: set[str] = set()  # the private attributes that were reported or are derived
+        self._private_with_defaults = models.private_with_defaults(self.cls)
         infos = models.fields_of(self.cls)
         self._placeholders: dict[int, Any] = {}  # by the position of the field
         for at, (field, codec) in enumerate(self.fields):
@@ -107,11 +108,13 @@ class Model(PydanticCodec):
             data[GIVEN] = sorted(
                 self.stored_names.get(name, name) for name in value.model_fields_set
             )
-        if value.__pydantic_private__ and purpose.warns:
+        if value.__pydantic_private__ is not None and purpose.warns:
             self._warn_private(value)
 
     def _warn_private(self, model: Any) -> None:
         """Report the private attributes that a load would reset, unless the hook derives them."""
+        for name in self._private_with_defaults - model.__pydantic_private__.keys():
+            notices.warn_deleted(notices.place_of(self.cls, name))
         for name, item in model.__pydantic_private__.items():
             if name in self._examined or models.is_initial(self.cls, name, item):
                 continue

@@ -199,6 +199,16 @@ def is_initial(cls: Any, name: str, value: Any) -> bool:
     return declared is not None and is_default(declared, value)
 
 
+def private_with_defaults(cls: Any) -> set[str]:
+    """The names of the private attributes that every new instance of a model has."""
+    undefined = sys.modules["pydantic_core"].PydanticUndefined
+    return {
+        name
+        for name, declared in cls.__private_attributes__.items()
+        if declared.default is not undefined or declared.default_factory is not None
+    }
+
+
 def has_own_hook(cls: Any) -> bool:
     """Whether a program has written a model's `model_post_init`. pydantic adds and wraps some."""
     module = inspect.unwrap(cls.model_post_init).__module__

@@ -92,6 +92,24 @@ def warn_as_plain(place: Place, kind: str, declared: str) -> None:
     )  # fmt: skip
 
 
+def warn_parsed(place: Place, kind: str, declared: str) -> None:
+    """Report a value that pydantic turns into another one, such as a text for an `HttpUrl`."""
+    place.warn_once(
+        "a %s is stored where %s is declared, and comes back as pydantic parses it: validate it "
+        "first", kind, declared,
+    )  # fmt: skip
+
+
+def warn_used_up(place: Place, kind: str) -> None:
+    """Report an iterator, of which only the remaining items are stored."""
+    place.warn_once("a %s is an iterator, which storing uses up: declare a list", kind)
+
+
+def warn_deleted(place: Place) -> None:
+    """Report a private attribute whose default a load would restore."""
+    place.warn_once("it was deleted, but comes back with its default: make it a field")
+
+
 def warn_zone_lost(place: Place, advice: str) -> None:
     """Report a time that keeps its instant, but no longer follows its zone into summer time."""
     place.warn_once("a datetime loses its time zone, and keeps only its instant: %s", advice)

@@ -247,11 +247,13 @@ def takes_attributes(cls: Any) -> bool:
 
 def own_attributes(value: Any) -> set[str]:
     """The public attributes of an instance, without cached properties and its class's constants."""
-    return {
-        name for name, item in vars(value).items()
-        if name[0] != "_" and (shared := getattr(type(value), name, msgspec.UNSET)) is not item
-        and not hasattr(shared, "__get__")
-    }  # fmt: skip
+    names = set()
+    for name, item in vars(value).items():
+        shared = getattr(type(value), name, msgspec.UNSET)
+        is_cached = hasattr(shared, "__get__") and not inspect.isfunction(shared)
+        if not (name.startswith("_") or shared is item or is_cached):
+            names.add(name)
+    return names
 
 
 def hides_fields(cls: Any) -> bool:

@@ -11,7 +11,8 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, HttpUrl
+from pydantic_core import core_schema
 
 from tests.unit.machines.values.ways import form_of, model, sent, stored
 
@@ -51,6 +52,7 @@ OFFSET = at(timezone(timedelta(hours=1)))
         (list[float], [-(2**53) - 1], "declare int"),
         (float | None, 2**53 + 1, "declare int"),
         (float, Decimal("0.1"), "declare Decimal"),
+        (HttpUrl, "https://example.org/a", "validate it first"),
     ],
 )
 def test_a_change_is_reported_once(caplog, kind: Any, value: Any, advice: str) -> None:
@@ -77,7 +79,7 @@ def test_a_changed_argument_is_reported(caplog, kind: Any, value: Any) -> None:
         (datetime, BERLIN), (datetime, OFFSET), (Any, OFFSET), (Any, at(ZoneInfo("UTC"))),
         (OrderedDict[str, datetime], OrderedDict(due=OFFSET)), (Any, {(1, 2): 1, None: 2}),
         (float, 2**53), (list[float], [2**60]), (float, Decimal("0.5")),
-        (list[float] | list[int], [2**53 + 1]),
+        (list[float] | list[int], [2**53 + 1]), (HttpUrl, HttpUrl("https://example.org/a")),
     ],
 )  # fmt: skip
 def test_a_value_that_is_kept_is_not_reported(caplog, kind: Any, value: Any) -> None:
@@ -126,3 +128,45 @@ def test_a_private_attribute_is_reported_unless_the_hook_derives_it(caplog, kind
     visit._seen = 5
     stored(kind, visit)
     assert caplog.messages == [f"{kind.__name__} does not declare '_seen', so that is not stored"]
+
+
+def test_a_deleted_private_attribute_is_reported_if_it_has_a_default(caplog) -> None:
+    visit = Visit()
+    del visit._seen
+    assert stored(Visit, visit)._seen == 0
+    assert caplog.messages == [
+        "Visit._seen: it was deleted, but comes back with its default: make it a field"
+    ]
+
+
+def test_a_replaced_method_is_reported(caplog) -> None:
+    class Greeter(BaseModel, extra="allow"):
+        def greet(self) -> str:
+            return "hello"
+
+    greeter = Greeter()
+    greeter.greet = lambda: "hi"
+    assert stored(Greeter, greeter).greet() == "hello"
+    assert caplog.messages == ["Greeter does not declare 'greet', so that is not stored"]
+
+
+class Numbers:
+    def __init__(self, numbers: Iterable[int]) -> None:
+        self._numbers = iter(numbers)
+
+    def __iter__(self) -> Numbers:
+        return self
+
+    def __next__(self) -> int:
+        return next(self._numbers)
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
+        return core_schema.no_info_after_validator_function(cls, handler(Iterable[int]))
+
+
+def test_an_iterator_is_reported(caplog) -> None:
+    assert [*stored(Numbers, Numbers([1, 2]))] == [1, 2]
+    assert caplog.messages == [
+        "test: a Numbers is an iterator, which storing uses up: declare a list"
+    ]
