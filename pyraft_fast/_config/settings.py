@@ -565,6 +565,14 @@ class Settings:
         changes=True,
         default=60,
     )
+    read_seconds_max: int = _setting(
+        "--read-timeout SECONDS",
+        "interrupt a read of a machine that has run for this long; 0 never does",
+        number(0, 86_400, "seconds"),
+        "raft-read-timeout",
+        changes=True,
+        default=0,
+    )
     slow_us: int = _setting(
         "--slowlog-log-slower-than US",
         "record commands that run for this many microseconds in SLOWLOG; -1 records none",

@@ -137,7 +137,7 @@ class MachineCommand:
             if transaction.is_open and transaction.in_direct_read():
                 return _in_between(transaction, find(words), words)
             if words[0] is local_name:
-                return find(words).read(words)
+                return executor.watch_read(find(words), words)
             return executor.run_read(find(words), words)
 
         handler = write if method.is_write else read

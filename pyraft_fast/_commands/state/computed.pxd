@@ -1,7 +1,7 @@
 cdef class Executor:
     cdef readonly dict codes
     cdef readonly set timer_writes, idle
-    cdef public object timer_round, dry_run, run_read
+    cdef public object timer_round, dry_run, run_read, watch_read
 
     cpdef bint is_timer(self, words) except -1
     cpdef begin(self, list in_flight)

@@ -101,7 +101,7 @@ Result: TypeAlias = tuple[bytes, list[Any], int, Any]
 
 
 class Interrupted(BaseException):
-    """Raised inside a write that has reached its time limit. Programs must not catch it."""
+    """Raised inside a command that has reached its time limit. Programs must not catch it."""
 
 
 class Executor:
@@ -117,6 +117,8 @@ class Executor:
         self.dry_run: Callable[[Callable[[Any], Any], Any], Any] = lambda run, words: run(words)
         # Runs a read that a connection has sent, which its client may take from node to node.
         self.run_read: Callable[[Any, Any], Any] = lambda run, words: run.read(words)
+        # Runs any read under its time limit; see `ReadWatchdog`.
+        self.watch_read: Callable[[Any, Any], Any] = self.run_read
 
     def is_timer(self, words: list[Any]) -> bool:
         """Whether a call runs a timer: `write key due_ms [error [command]]`, without an error."""

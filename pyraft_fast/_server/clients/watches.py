@@ -43,7 +43,7 @@ class ClientWatches:
         self._databases = front.host.store.databases
         watches = front.host.store.watches
         watches.execute = self._execute
-        watches.counts = self._counts
+        watches.counts = self._shard.runs_replicated
         self.by_client: dict[Connection, WatchEntry] = {}
         self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
         self._number = 0
@@ -115,11 +115,6 @@ class ClientWatches:
             proposer.write(Call(words, SYSTEM_OFFSET, Future(words)), words, SYSTEM_OFFSET)
 
     # The log
-
-    def _counts(self) -> bool:
-        """Whether a replicated command is running, rather than a read on this node alone."""
-        applier = self._shard.applier
-        return applier.applying and not applier.position & PIGGYBACKED
 
     def _execute(self, node: Context, words: Words) -> object:
         """Apply a watched EXEC. Returns nil if the watch is broken."""

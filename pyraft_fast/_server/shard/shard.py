@@ -22,7 +22,7 @@ from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._legacy.server.versions import ReplayingVersions
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._server.apply.applier import Applier, NodeFailure
+from pyraft_fast._server.apply.applier import PIGGYBACKED, Applier, NodeFailure
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.cluster.availability import Availability, AvailabilityOwner
@@ -135,7 +135,7 @@ class Shard:
         self.watchdog = Watchdog(host, settings, link, system, self.proposer.stage_is_busy)
         self.supervisor = CallSupervisor(
             host, settings, versions.executor, link, self.watchdog,
-            lambda: self.roles.reported.term, system,
+            lambda: self.roles.reported.term, self.runs_replicated, system,
         )  # fmt: skip
         self.stage = Stage(
             host, loop, self.applier, self.reader, self.rows.failures, state, self.availability,
@@ -149,6 +149,10 @@ class Shard:
         self.settle = self.turn.settle
         self.housekeeping = Housekeeping(host, loop, self, self.takeover, self._repair, arm)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
+
+    def runs_replicated(self) -> bool:
+        """Whether a replicated command is running, rather than a read on this node alone."""
+        return self.applier.applying and not self.applier.position & PIGGYBACKED
 
     def _version_owner(self) -> VersionOwner:
         return VersionOwner(

@@ -5,7 +5,7 @@ interrupts it. If it costs its node, the others hear of it from that node's cons
 test it in a forked child first (`suspects`, `trials`). If that child dies or hangs too, the call
 fails with an error that no client retries. Otherwise the node runs it.
 
-A read is only marked; see `read_suspects`.
+A read is marked too; see `read_suspects`. It has its own `read_watchdog`.
 
 These guards are for mistakes and retries. Commands are trusted code, so one that signals its
 process, or leaves a thread behind to end it, can do so on each leader in turn. Calls that begin on
@@ -44,6 +44,7 @@ from pyraft_fast._native._system import report_crashes
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.stage.read_suspects import ReadSuspects
+from pyraft_fast._server.stage.read_watchdog import ReadWatchdog
 from pyraft_fast._server.stage.suspects import (
     GUILTY_COMMAND_SECONDS,
     QUICK_MS_MAX,
@@ -72,7 +73,7 @@ class CallSupervisor:
 
     def __init__(
         self, host: Host, settings: Settings, executor: Executor, link: Link, watchdog: Watchdog,
-        term: Callable[[], int], system: System,
+        term: Callable[[], int], is_replicated: Callable[[], bool], system: System,
     ) -> None:  # fmt: skip
         self._host, self._settings, self._executor = host, settings, executor
         self._link, self._system, self.watchdog, self._term = link, system, watchdog, term
@@ -87,6 +88,7 @@ class CallSupervisor:
         self._pid = os.getpid()
         self._is_forked = False  # by the write that is running
         executor.dry_run, executor.run_read = self._dry_run, self._run_read
+        executor.watch_read = ReadWatchdog(host, settings, executor, system, is_replicated).run
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""
@@ -252,13 +254,13 @@ class CallSupervisor:
         try:
             checksum = crc32(packb(words[1:]))
         except CommandError:  # Python objects, which no client has sent
-            return run.read(words)
+            return self._executor.watch_read(run, words)
         if self._reads.stuck or self._reads.fatal or self.suspects.known:
             self._reads.check(CallId(run.name, checksum), run.read, words)
         self._serial += 1
         write_mark(self._mark, self._serial, run.name, checksum, limit_ms=0)
         try:
-            return run.read(words)
+            return self._executor.watch_read(run, words)
         finally:
             SERIAL.pack_into(self._mark, SERIAL_AT, 0)
 
