@@ -45,41 +45,51 @@ nav:
   - Start:
       - Overview: index.md
       - Tutorial: tutorial.md
-      - production.md
       - from-pyraft.md
-  - Concepts:
+      - from-redis.md
+      - faq.md
+  - Understand:
+      - how-it-works.md
+      - guarantees.md
+      - pitfalls.md
+  - Program:
+      - handlers.md
       - machines.md
       - values.md
       - indexes.md
       - timers.md
       - calls.md
-      - guarantees.md
+      - client.md
+      - programs.md
+      - web.md
+      - background.md
+      - ready.md
+      - testing-programs.md
+      - changing.md
+      - applications.md
+      - zookeeper.md
+  - Operate:
+      - production.md
+      - operations.md
+      - sizing.md
+      - configuration.md
+      - deployment.md
+      - backup.md
+      - archive.md
+      - security.md
+      - users.md
+      - monitoring.md
+      - upgrading.md
+      - troubleshooting.md
       - sharding.md
-  - Guides:
-      - Writing programs:
-          - programs.md
-          - ready.md
-          - client.md
-          - handlers.md
-          - testing-programs.md
-          - changing.md
-          - applications.md
-          - zookeeper.md
-      - Running a cluster:
-          - operations.md
-          - deployment.md
-          - data.md
-          - security.md
-          - users.md
-          - monitoring.md
-          - upgrading.md
-          - troubleshooting.md
-  - Reference:
+  - Look up:
       - api.md
       - commands.md
       - settings.md
       - metrics.md
       - limits.md
+      - edge-cases.md
+      - repairs.md
       - performance.md
       - CHANGELOG.md
       - security-policy.md

@@ -1,8 +1,7 @@
 # Three nodes on one machine, to develop against: docker compose up --build
 # Clients of this machine use 127.0.0.1:5010, 5020 and 5030.
 x-node: &node
-  build: ../..
-  image: pyraft-fast
+  build: ../..  # no `image`: services that build the same tag at once can collide
   restart: unless-stopped
   stop_grace_period: 60s
   read_only: true

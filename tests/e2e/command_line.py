@@ -13,7 +13,7 @@ from typing import Any
 
 from pyraft_fast import cli
 from pyraft_fast._tools.console.members import PORT_STEP, free_port
-from tests.e2e.cluster import WAIT_SECONDS, claim, eventually, ports
+from tests.e2e.cluster import GIVEN, WAIT_SECONDS, claim, eventually, ports
 from tests.e2e.cluster import free_port as spare_port
 
 PROGRAM = """
@@ -86,6 +86,19 @@ class Dev:
             return status == expected and json.loads(text)
 
         return eventually(look, what=self.text)
+
+
+def web_ports() -> list[int]:
+    """Three free ports that end in 1, 2 and 3, as those of `800{n}` do."""
+    while True:
+        first = spare_port() // 10 * 10 + 1
+        wanted = [first, first + 1, first + 2]
+        if all(port in ports() and free_port(port) for port in wanted):
+            with contextlib.suppress(OSError):  # another run has claimed one of them
+                claim(first)
+                claim(first + 2)
+                GIVEN.update(wanted)
+                return wanted
 
 
 def _take(port: int) -> bool:

@@ -367,7 +367,7 @@ def test_the_unit_keeps_an_archive_as_a_user_from_the_manual(
 ) -> None:
     page, pattern = "users.md", r"acl setuser operator on '>PASSWORD' (.*)"
     if is_narrow:
-        page, pattern = "data.md", r"the rules `(.*?)`"
+        page, pattern = "backup.md", r"the rules `(.*?)`"
     (rules,) = re.findall(pattern, (ROOT / "docs" / page).read_text())
     redis = node.start().client()
     eventually(lambda: redis.set("key", "value"))

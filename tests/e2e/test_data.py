@@ -34,11 +34,8 @@ from tests.e2e.redis_source import everything, fill, port_of, redis_server, url
 from tests.e2e.redis_source import source as source
 from tests.support.certificates import Authority
 
-PAGE = (ROOT / "docs" / "data.md").read_text()
-# The commands for archives need a history, which `test_archive.py` makes for them.
-SKIPPED = "#+ (Keep an archive|Run the archiver|Check an archive|Undo a)"
-PARTS = [one for one in PAGE.split("\n#") if not re.match(SKIPPED, one)]
-BLOCKS = re.findall(r"```sh\n(.*?)```", "\n#".join(PARTS), re.DOTALL)
+PAGES = "".join((ROOT / "docs" / name).read_text() for name in ("from-redis.md", "backup.md"))
+BLOCKS = re.findall(r"```sh\n(.*?)```", PAGES, re.DOTALL)
 PRODUCT = [sys.executable, "-m", "pyraft_fast"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
 
@@ -57,11 +54,11 @@ def words_of(block: str) -> list[str]:
     return [line for line in block.splitlines() if line.startswith("pyraft-fast ")]
 
 
-def test_the_commands_on_the_page_work_as_typed(
+def test_the_commands_on_the_pages_work_as_typed(
     tmp_path: Path, source: redis.Redis, node: Node
 ) -> None:
-    """Runs the page's blocks in order: a move, a backup, the drill and a restore to three nodes."""
-    places = {str(port): str(free_port()) for port in (5020, 5030, 5910)}
+    """Runs the blocks in order: a move, a backup, the drill and a restore to three nodes."""
+    places = {str(port): str(free_port()) for port in (5020, 5030, 5910, 8910)}
     places |= {"5010": str(node.port), "6379": str(port_of(source))}
     here = tmp_path / "here"
     for folder in ("here", "bin"):
@@ -94,7 +91,7 @@ def test_the_commands_on_the_page_work_as_typed(
                     ["sh", "-ec", once], timeout=WAIT_SECONDS, stdout=subprocess.PIPE, **options
                 )
                 assert done.returncode == 0, once
-                assert "dbsize" not in once or b"%d" % len(expected) in done.stdout.splitlines()
+                assert "drill" not in once or b"db0:keys=%d," % len(expected) in done.stdout
             running = [
                 subprocess.Popen(["sh", "-c", f"exec {line}"], **options) for line in serving
             ]

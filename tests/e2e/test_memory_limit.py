@@ -100,7 +100,7 @@ def test_nodes_stay_below_their_limit_and_equal_when_the_leader_dies(three: Clus
         writer.is_over = True
         writer.join()
     assert not writer.refused, writer.refused[:3]
-    assert writer.highest < 1.05 + 16 * MIB / most  # the bound in docs/operations.md
+    assert writer.highest < 1.05 + 16 * MIB / most  # the bound in docs/limits.md
     leader.start()
     three.wait_ready()
     eventually(lambda: all(share(node, most) < 1 for node in three.nodes[:2]))

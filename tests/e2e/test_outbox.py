@@ -1,4 +1,4 @@
-"""The outbox recipe in docs/programs.md, with a leader that dies at the worst moment."""
+"""The outbox recipe in docs/background.md, with a leader that dies at the worst moment."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyraft_fast.client import Client
 from tests import ROOT
 from tests.e2e.cluster import Cluster, eventually
 
-BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "docs/programs.md").read_text(), re.DOTALL)
+BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "docs/background.md").read_text(), re.DOTALL)
 
 PROVIDER = """
 import asyncio, pathlib

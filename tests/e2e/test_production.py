@@ -37,7 +37,8 @@ BLOCKS = re.findall(r"```sh\n(.*?)```", (DOCS / "production.md").read_text(), re
 
 
 def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
-    ports = {name: free_port() for name in ("6379", "5010", "5020", "5030", "8010", "8020", "8030")}
+    shown = ("6379", "5010", "5020", "5030", "5910", "8010", "8020", "8030", "8910")
+    ports = {name: free_port() for name in shown}
     text = "\n".join(BLOCKS)
     assert all(name in text for name in ports)
     text = with_ports(text, ports)
@@ -50,6 +51,7 @@ def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
     program = tmp_path / "bin" / "pyraft-fast"
     program.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} -m pyraft_fast "$@"\n')
     program.chmod(0o755)
+    path = f"{program.parent}:{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
     server = shutil.which("redis-server")
     assert server is not None, "redis-server is not installed"
     folder = tmp_path / "redis"
@@ -66,15 +68,14 @@ def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
             page = subprocess.Popen(
                 ["sh", "-ec", text],
                 cwd=tmp_path / "here", stdout=out, stderr=out, start_new_session=True,
-                env={
-                    **os.environ, "PYTHONPATH": str(ROOT),
-                    "PATH": f"{program.parent}:{os.environ['PATH']}",
-                },
+                env={**os.environ, "PYTHONPATH": str(ROOT), "PATH": path},
             )  # fmt: skip
             try:
                 assert page.wait(4 * WAIT_SECONDS) == 0, said.read_text()
                 look_at(tmp_path / "here", ports["5020"])
                 run_the_cron_line(tmp_path / "here")
+                assert "\n2 keys\n" in said.read_text(), "the application's URL"
+                assert "db0:keys=2," in said.read_text(), "the restore drill"
                 assert "pyraft_leader_known 1.0" in said.read_text()
             finally:
                 os.killpg(page.pid, signal.SIGTERM)  # the nodes, which the page leaves running

@@ -2,41 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 import shlex
 import subprocess
 import sys
 from pathlib import Path
 
-from pyraft_fast._tools.console.members import free_port as is_free
-from tests.e2e.cluster import (
-    GIVEN,
-    ROOT,
-    WAIT_SECONDS,
-    claim,
-    eventually,
-    free_port,
-    ports,
-    with_ports,
-)
-from tests.e2e.command_line import Dev
+from tests.e2e.cluster import ROOT, WAIT_SECONDS, eventually, with_ports
+from tests.e2e.command_line import Dev, web_ports
 
 PAGE = (ROOT / "docs" / "tutorial.md").read_text()
 FILES = dict(re.findall(r"(?s)Save this as `(.*?)`.*?```python\n(.*?)```", PAGE))
-
-
-def web_ports() -> list[int]:
-    """Three free ports that end in 1, 2 and 3, as those of `800{n}` do."""
-    while True:
-        first = free_port() // 10 * 10 + 1
-        wanted = [first, first + 1, first + 2]
-        if all(port in ports() and is_free(port) for port in wanted):
-            with contextlib.suppress(OSError):  # another run has claimed one of them
-                claim(first)
-                claim(first + 2)
-                GIVEN.update(wanted)
-                return wanted
 
 
 def follow(session: str, web: list[int]) -> None:

@@ -73,3 +73,4 @@ def test_three_nodes_of_compose_know_each_other() -> None:
     assert sorted(name for name, _ in volumes) == sorted(file["volumes"])
     assert {folder for _, folder in volumes} == {"/data"}  # as in the Dockerfile
     assert (COMPOSE.parent / file["x-node"]["build"] / "Dockerfile").exists()
+    assert not any("image" in one for one in file["services"].values()), "their builds collide"

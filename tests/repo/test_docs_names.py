@@ -49,6 +49,6 @@ def test_the_manual_names_the_commands_that_a_handler_cannot_replace(tmp_path: P
     node = RaftNode("1", "127.0.0.1:5010", folder=tmp_path)
     for name in SPECS:
         node.worker.handler[name] = [lambda node, words: None, "a", 0, 0]
-    page = (DOCS / "handlers.md").read_text()
+    page = (DOCS / "edge-cases.md").read_text()
     sentence = page.partition("except for the connection commands:")[2].partition(". ")[0]
     assert re.findall(r"`(.*?)`", sentence) == rows_of(node).hidden()

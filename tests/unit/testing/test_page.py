@@ -13,7 +13,7 @@ assert Cluster and fuzz  # import them once, not in each nested pytest run
 
 
 (ORDERS, *_) = blocks("machines.md", "python")
-FIRST, BILLING, BILL, FAULTS, WEB, SEQUENCES = blocks("testing-programs.md", "python")
+FIRST, FAULTS, WEB, BILLING, BILL, SEQUENCES = blocks("testing-programs.md", "python")
 DIFFERS, SHORTEST, REPLAYED = blocks("testing-programs.md", "text")
 
 

@@ -1,0 +1,129 @@
+"""The guides work from top to bottom, as a reader follows them, and print what they show."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually, free_port, with_ports
+from tests.e2e.command_line import Dev, command, web_ports
+from tests.support.manual import DOCS
+
+GUIDES = [
+    "background.md", "calls.md", "client.md", "configuration.md", "handlers.md", "machines.md",
+    "programs.md", "ready.md", "values.md", "web.md",
+]  # fmt: skip
+SAVE = r"Save\sthis\sas\s`(?P<name>\S+)`(?P<remark>.*?)```\w+\n(?P<text>.*?)```"
+TAKE = r"Take `(?P<taken>\S+)` from \[.*?\]\((?P<source>\S+)\)"
+START = r"with\s`pyraft-fast dev (?P<program>.*?)`"
+CONSOLE = r"```console\n(?P<session>.*?)```"
+STEP = re.compile("|".join([SAVE, TAKE, START, CONSOLE]), re.DOTALL)
+# redis-cli prints as on a terminal, and curl waits for a web server that is still starting.
+TOOLS = """
+redis-cli() { command redis-cli --no-raw "$@"; }
+curl() { command curl -s --noproxy '*' --retry 30 --retry-connrefused --retry-delay 1 "$@"; }
+"""
+
+
+class Reader:
+    """Does what a page says, in an empty folder and on free ports."""
+
+    def __init__(self, folder: Path, stack: contextlib.ExitStack) -> None:
+        self.folder, self.stack = folder, stack
+        self.ports = {shown: free_port() for shown in ("5010", "5020", "5030", "5040", "5050")}
+        self.files: dict[str, str] = {}
+
+    def adapt(self, text: str) -> str:
+        """Put this test's ports and folder in place of those on the page."""
+        return with_ports(text, self.ports).replace("/var/lib/pyraft-fast", str(self.folder))
+
+    def follow(self, step: re.Match[str]) -> None:
+        if step["name"]:
+            self.files[step["name"]] = step["text"]
+            if "`pytest`" in step["remark"]:
+                self.run("python3 -m pytest -q")
+        elif step["taken"]:
+            linked = re.finditer(SAVE, (DOCS / step["source"]).read_text(), re.DOTALL)
+            self.files[step["taken"]] = {one["name"]: one["text"] for one in linked}[step["taken"]]
+        elif step["program"]:
+            self.start_dev(step["program"])
+        else:
+            for exchange in re.split(r"(?m)^\$ ", step["session"])[1:]:
+                line, _, shown = exchange.partition("\n")
+                assert self.run(line).strip() == self.adapt(shown).strip()
+
+    def save_files(self) -> None:
+        for name, text in self.files.items():
+            (self.folder / name).write_text(self.adapt(text))
+
+    def start_dev(self, program: str) -> None:
+        if "800{n}" in program:
+            web = web_ports()
+            self.ports.update(zip(("8001", "8002", "8003"), web, strict=True))
+            program = program.replace("800{n}", f"{web[0] // 10}{{n}}")
+        self.save_files()
+        dev = Dev(self.folder, *program.split(), program=self.files.get("orders.py", ""))
+        self.stack.enter_context(dev).pages()
+        self.ports.update(zip(("5010", "5020", "5030"), dev.ports, strict=True))
+
+    def run(self, line: str) -> str:
+        self.save_files()
+        words = ["bash", "-c", TOOLS + self.adapt(line)]
+        return subprocess.check_output(words, cwd=self.folder, text=True, timeout=WAIT_SECONDS)
+
+    def start_nodes(self, lines: str) -> None:
+        """Run lines that start nodes in the background, and stop those when the test ends."""
+        script = self.adapt(lines) + "trap wait TERM; wait"
+        shell = subprocess.Popen(["bash", "-c", script], cwd=self.folder, start_new_session=True)
+        self.stack.enter_context(shell)
+        self.stack.callback(os.killpg, shell.pid, signal.SIGTERM)
+
+
+@pytest.fixture
+def reader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Reader]:
+    monkeypatch.setenv("PATH", os.path.dirname(sys.executable), prepend=os.pathsep)
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    with contextlib.ExitStack() as stack:
+        yield Reader(tmp_path, stack)
+
+
+@pytest.mark.parametrize("page", GUIDES)
+def test_a_guide_prints_what_it_shows(page: str, reader: Reader) -> None:
+    steps = list(STEP.finditer((DOCS / page).read_text()))
+    assert any(step["session"] for step in steps), "the page shows no output"
+    for step in steps:
+        reader.follow(step)
+
+
+def test_members_come_and_go_as_the_page_on_operations_says(reader: Reader) -> None:
+    page = (DOCS / "operations.md").read_text()
+    start, add, observe = re.findall(r"(?s)```sh\n(.*?)```", page)
+    status, remove = re.finditer(CONSOLE, page, re.DOTALL)
+
+    def members(kind: str) -> set[str]:
+        with connect(reader.ports["5010"]) as client:
+            ids = client.info("raft")[f"raft_{kind}"]  # a list, or one id by itself
+        return set(re.findall(r"\w+", str(ids)))
+
+    def outline(text: str) -> list[str]:
+        """The words of a status, whoever leads."""
+        return re.sub(r"\d+|leader|follower", "_", text).split()
+
+    reader.start_nodes(start)
+    line, _, shown = status["session"].partition("\n")
+    words = reader.adapt(line).split()[2:]
+    eventually(lambda: outline(command(*words)[1]) == outline(shown))
+    reader.start_nodes(add)
+    eventually(lambda: members("voters") == {"1", "2", "3", "4"})
+    reader.follow(STEP.match(remove[0]))
+    eventually(lambda: members("voters") == {"1", "2", "4"})
+    reader.start_nodes(observe)
+    eventually(lambda: members("observers") == {"reader"})
