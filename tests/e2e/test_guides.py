@@ -18,11 +18,11 @@ from tests.e2e.command_line import Dev, command, web_ports
 from tests.support.manual import DOCS
 
 GUIDES = [
-    "background.md", "calls.md", "client.md", "configuration.md", "handlers.md", "machines.md",
-    "programs.md", "ready.md", "values.md", "web.md",
+    "background.md", "calls.md", "client.md", "configuration.md", "from-pyraft.md", "handlers.md",
+    "machines.md", "programs.md", "ready.md", "sharding.md", "values.md", "web.md",
 ]  # fmt: skip
 SAVE = r"Save\sthis\sas\s`(?P<name>\S+)`(?P<remark>.*?)```\w+\n(?P<text>.*?)```"
-TAKE = r"Take `(?P<taken>\S+)` from \[.*?\]\((?P<source>\S+)\)"
+TAKE = r"Take\s`(?P<taken>\S+)`\sfrom\s\[.*?\]\((?P<source>\S+)\)"
 START = r"with\s`pyraft-fast dev (?P<program>.*?)`"
 CONSOLE = r"```console\n(?P<session>.*?)```"
 STEP = re.compile("|".join([SAVE, TAKE, START, CONSOLE]), re.DOTALL)
@@ -127,3 +127,13 @@ def test_members_come_and_go_as_the_page_on_operations_says(reader: Reader) -> N
     eventually(lambda: members("voters") == {"1", "2", "4"})
     reader.start_nodes(observe)
     eventually(lambda: members("observers") == {"reader"})
+
+
+def test_kazoo_works_as_the_page_on_zookeeper_says(reader: Reader) -> None:
+    page = (DOCS / "zookeeper.md").read_text()
+    reader.ports.update({shown: free_port() for shown in ("2181", "2182", "2183")})
+    reader.start_nodes(re.findall(r"(?s)```sh\n(.*?)```", page)[0])
+    eventually(lambda: command("status", reader.ports["5010"])[0] == 0)
+    save, run = STEP.finditer(page)
+    reader.follow(save)
+    reader.follow(run)
