@@ -341,7 +341,34 @@ cdef class SortedEntries:
         cdef Place low = self.find(first), high = self.find(end)
         if low.page > high.page:
             return 0
-        return max(0, sum(self.counts[low.page : high.page]) + high.number - low.number)
+        return max(0, self.count_pages(low.page, high.page) + high.number - low.number)
+
+    cdef Py_ssize_t count_pages(self, Py_ssize_t first, Py_ssize_t end) except -1:
+        cdef Py_ssize_t count = 0, number
+        if 2 * (end - first) > len(self.pages):  # the others are fewer
+            return self.size - self.count_pages(0, first) - self.count_pages(end, len(self.pages))
+        for number in range(first, end):
+            count += <Py_ssize_t>self.counts[number]
+        return count
+
+    def nth(self, bytes first not None, bytes end not None, bint reverse, Py_ssize_t skipped, /):
+        """The entry of that range that follows `skipped` others, or None."""
+        cdef Place place = self.find(end if reverse else first)
+        cdef Py_ssize_t page = place.page, at = 0
+        cdef Py_ssize_t number = place.number - 1 - skipped if reverse else place.number + skipped
+        while number < 0 and page > 0:
+            page -= 1
+            number += <Py_ssize_t>self.counts[page]
+        while page < len(self.pages) and number >= <Py_ssize_t>self.counts[page]:
+            number -= <Py_ssize_t>self.counts[page]
+            page += 1
+        if number < 0 or page == len(self.pages):
+            return None
+        cdef const char *start = PyBytes_AS_STRING(self.pages[page])
+        for _ in range(number):
+            at += 4 + size_at(start + at)
+        cdef bytes entry = start[at + 4 : at + 4 + size_at(start + at)]
+        return entry if first <= entry < end else None
 
     def between(self, bytes first not None, bytes end not None, bint reverse, Py_ssize_t limit, /):
         """Up to `limit` of those entries, from the lowest on or from the highest."""

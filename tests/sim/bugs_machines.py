@@ -39,21 +39,25 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "blind-to-flight",
         "a call does not see the changes of the entries in flight",
-        ("machines._execution.executor:MachineExecutor.begin", "self._add(changes)", "pass"),
+        (f"{_STAGE}_compute", "[*earlier, staged.changes]", "[staged.changes]"),
         seeds=20,
         kinds=_KINDS,
     ),
     bug(
         "index-blind-to-flight",
         "an index does not show the changes in flight",
-        ("machines._state.overlay:Overlay.add", "self.unindexed.extend(changes)", "pass"),
+        ("machines._indexes.indexer:Indexer.staged", "not overlay.items", "True"),
         seeds=20,
         kinds=_KINDS,
     ),
     bug(
         "reads-see-flight",
         "reads find changes in an index that are not committed",
-        ("machines._execution.executor:MachineExecutor.end", "if overlay.indexed:", "if False:"),
+        (
+            "machines._indexes.query:Query.__init__",
+            "order.sorted if table.overlay is None",
+            "order.in_flight or order.sorted if table.overlay is None",
+        ),
     ),
     bug(
         "refused-call-counts",

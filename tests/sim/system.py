@@ -291,16 +291,15 @@ def _on_copies(transaction: Any) -> Iterator[None]:
     if originals is None:  # a read
         yield
         return
-    copies = transaction.overlays = {}
+    transaction.overlays = {}
     for title, original in originals.items():
-        for name in ("items", "deadlines", "moved", "unindexed", "indexed"):
+        for name in ("items", "deadlines", "changed_by", "moved", "appended"):
             setattr(transaction.overlay_of(title), name, getattr(original, name).copy())
+        transaction.overlay_of(title).earliest_ms = original.earliest_ms
     try:
         yield
     finally:
         transaction.overlays = originals
-        for title, overlay in copies.items():  # the indexes are shared, and must be set back
-            transaction.overlay_of(title).indexed += overlay.indexed
 
 
 class SimSandbox:

@@ -125,7 +125,10 @@ class Executor:
         return words[0] in self.timer_writes and not any(words[3:4])
 
     def begin(self, in_flight: list[Any]) -> None:
-        """Let the following calls see the stored state plus these changes, oldest first."""
+        """Let the following calls see the stored state plus the changes of these batches.
+
+        They come oldest first, and each is a list of the changes that `run` has returned.
+        """
 
     def run(self, words: list[Any], failure: Callable[[str, BaseException], Any]) -> Result:
         """Run a call or a migration's step, and store nothing. `failure` makes an error reply."""

@@ -525,15 +525,22 @@ class Store:
         data, now_ms, wall_ms = self.data, self.now_ms, self.wall_ms
         if not self._has_item(now_ms, wall_ms):
             return len(data)
-        keys: set[Key] = set()
-        if self._gather(self._heap, now_ms, keys) and self._gather(self._dates, wall_ms, keys):
+        keys = self.due_candidates(len(self.deadlines) // _HEAP_WALK_COST)
+        if keys is not None:
             return len(data) - sum(key in data and not self.check_ttl(key) for key in keys)
         return len(data) - count_between(data, self.deadlines, min(-wall_ms, 0), now_ms)
 
-    def _gather(self, heap: list[Due], until_ms: int, keys: set[Key]) -> bool:
-        """Add the keys of heap items up to `until_ms`; False if a full pass would be faster."""
+    def due_candidates(self, count_max: int) -> set[Key] | None:
+        """A set with all keys that have expired, or None if it would have more than `count_max`."""
+        keys: set[Key] = set()
+        for heap, until_ms in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
+            if not self._gather(heap, until_ms, keys, count_max):
+                return None
+        return keys
+
+    def _gather(self, heap: list[Due], until_ms: int, keys: set[Key], budget: int) -> bool:
+        """Add the keys of heap items up to `until_ms`; False if there are more than `budget`."""
         places = [0]
-        budget = len(self.deadlines) // _HEAP_WALK_COST
         while places and budget >= 0:
             at = places.pop()
             if at < len(heap) and heap[at][0] <= until_ms:

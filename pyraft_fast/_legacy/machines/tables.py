@@ -28,6 +28,8 @@ class Level4Dict(StoredDict):
         if not self.table.is_used:
             self.table.enter()
         self.conversion, self.is_incomplete = self.table.conversion, self.table.is_incomplete
+        self.follower = self.table.follower
+        self.key_order = self.table.key_order = None  # neither sees the other's changes
 
     def __iter__(self) -> Iterator[Any]:
         return self.keys_of(self.in_order())

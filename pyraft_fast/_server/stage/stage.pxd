@@ -7,6 +7,10 @@ from pyraft_fast._server.apply.applier cimport Applier
 from pyraft_fast._server.writes.calls cimport CallTally
 
 
+@cython.locals(size=Py_ssize_t, items=dict)
+cdef Py_ssize_t _bytes_in(list calls) except -1
+
+
 cdef class Progress:
     cdef readonly list positions, words, onces
     cdef dict results, errors
@@ -24,7 +28,7 @@ cdef class Staged(CallTally):
     cdef public tuple key, session
     cdef public list parts, changes
     cdef public dict numbers
-    cdef public Py_ssize_t misses, parts_sent, size
+    cdef public Py_ssize_t misses, parts_sent, change_bytes
     cdef public bint is_barrier, skips_timers
     cdef public Progress progress
 

@@ -70,7 +70,8 @@ SLICE_SECONDS: Final = 0.01  # of computing, before sockets are polled again
 BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where going on costs more
 BREAK_SECONDS: Final = 0.005  # after such a slice, so that reads can finish their round
 TRIAL_POLL_SECONDS: Final = 0.02  # between looks at the child that tests a call
-IN_FLIGHT_ITEMS_MAX: Final = 256  # no batch starts behind more changes, since calls look at them
+IN_FLIGHT_BYTES_MAX: Final = 8 * MIB  # no batch starts behind more changes
+ITEM_BYTES: Final = 256  # that a changed item takes while it is in flight, besides its value
 PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
 ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
 RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
@@ -78,6 +79,17 @@ MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it aga
 EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
+
+
+def _bytes_in(calls: list[Any]) -> int:
+    """Roughly the memory that some calls' changes take. Their entry may hold only patches."""
+    size = 0
+    for changes in calls:
+        for _, items, deadlines, _ in changes:
+            size += ITEM_BYTES * (len(items) + len(deadlines))
+            for name, stored in items.items():
+                size += len(name) + (len(stored) if isinstance(stored, (bytes, str)) else 0)
+    return size
 
 
 class Staged(CallTally):
@@ -94,7 +106,7 @@ class Staged(CallTally):
         self.parts: list[bytes] = []
         self.parts_sent = 0
         self.changes: list[Any] = []
-        self.size = 0
+        self.change_bytes = 0  # roughly the memory that those take
         self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
         self.is_barrier = False  # nothing can be computed until it is applied
         self.skips_timers = False
@@ -352,9 +364,9 @@ class Stage:
         flight = self._flight
         if self._host.store.level < LEVEL_MIN:  # the sender may have seen it rise already
             return False
-        if flight and (
-            flight[-1].is_barrier or sum([sent.size for sent in flight]) > IN_FLIGHT_ITEMS_MAX
-        ):
+        if flight and flight[-1].is_barrier:
+            return False
+        if sum([sent.change_bytes for sent in flight]) > IN_FLIGHT_BYTES_MAX:
             return False
         if not ttl_pause.is_paused(self._host.store.databases):
             return True
@@ -453,13 +465,12 @@ class Stage:
         if self._leads:
             now_ms = max(now_ms, self._log_time_ms()) + early_ms
         now_ms = progress.now_ms = max(now_ms, progress.now_ms)
-        earlier = [
-            changes for sent in self._flight if sent is not staged for changes in sent.changes
-        ]
+        earlier = [sent.changes for sent in self._flight if sent is not staged]
+        counted = len(staged.changes)
         with self._host.data_lock:
             before_ms, store.now_ms, reader.reading = store.now_ms, now_ms, True
             self._supervisor.begin(goes_on)
-            self._executor.begin(earlier + staged.changes)
+            self._executor.begin([*earlier, staged.changes])
             if staged.newer_nid:
                 self._executor.watch_unknown()
             try:
@@ -468,6 +479,7 @@ class Stage:
                 is_timed, until_ms = self._executor.end()
                 self._supervisor.end()
                 store.now_ms, reader.reading = before_ms, False
+        staged.change_bytes += _bytes_in(staged.changes[counted:])
         if staged.newer_nid and self._executor.has_met_unknown():
             self._delegate(staged)
             return
@@ -514,14 +526,13 @@ class Stage:
             if staged.newer_nid and self._executor.has_met_unknown():
                 self._rollout.note_unknown(words[0])
                 return
-            data, changes, size, answer = result
+            data, changes, _, answer = result
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
             self.times[words[0].lower()].add(took_ns, 1)
             progress.results[progress.positions[place]] = len(staged.changes), data
             if changes:
                 staged.changes.append(changes)
-                staged.size += size
             if isinstance(answer, RaftException):
                 progress.errors[progress.positions[place]] = answer
             if once is not None:

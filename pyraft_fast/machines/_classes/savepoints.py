@@ -43,6 +43,7 @@ class Savepoint:
         """An item is about to be fetched or changed."""
         if (id(view), name) not in self._noted:
             self._noted.add((id(view), name))
+            self._steps.append(partial(view.restore, name, view.edits))
             for items in (view.held, view.changes, view.deadlines):
                 self._steps.append(partial(_put_back, items, name, items.get(name, GONE)))
             for names in (view.set_names, view.removed, view.updated):

@@ -2,6 +2,7 @@ cimport cython
 
 from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._keyspace cimport get_untracked
+from pyraft_fast.machines._state.in_flight cimport InFlight
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.transaction cimport StoreView, MachineTransaction
 
@@ -14,12 +15,12 @@ cdef class MachineExecutor(Executor):
     cdef readonly dict writes, sole_parts
     cdef public object steps
     cdef MachineTransaction _transaction
+    cdef InFlight _in_flight
     cdef object _find_part, _rng
     cdef long long _calls, _seeded
     cdef bint _watches_unknown, _has_met_unknown
 
     cdef _add(self, list changes)
-    @cython.locals(transaction=MachineTransaction, overlay=Overlay)
     cpdef tuple end(self)
     @cython.locals(transaction=MachineTransaction, overlay=Overlay, deltas=list, size=Py_ssize_t)
     cpdef tuple run(self, words, failure)

@@ -30,6 +30,7 @@ from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, make_patch
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
+from pyraft_fast.machines._state.in_flight import InFlight
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._state.views import SPARE
@@ -48,6 +49,7 @@ class MachineExecutor(Executor):
     ) -> None:
         Executor.__init__(self)
         self._transaction = transaction
+        self._in_flight = InFlight(transaction)
         self._find_part = find_part
         self.sole_parts: dict[str, StoreView] = {}  # of machines with only one class
         self.writes: dict[str, Callable[[Any], Any]] = {}  # each finds its `CommandRun`
@@ -67,25 +69,15 @@ class MachineExecutor(Executor):
     # Computing
 
     def begin(self, in_flight: list[Any]) -> None:
-        self._transaction.overlays, self._transaction.thread = {}, get_ident()
-        for changes in in_flight:
-            self._add(changes)
+        self._transaction.thread = get_ident()
+        self._in_flight.begin(in_flight)
 
     def _add(self, changes: list[Any]) -> None:
-        for title, items, deadlines, removed in changes:
-            self._transaction.overlay_of(title).add(items, deadlines, removed)
+        self._in_flight.add(changes)
 
     def end(self) -> tuple[bool, int]:
-        transaction, is_timed, until_ms = self._transaction, False, 0
-        overlays, transaction.overlays = transaction.overlays or {}, None
         self._watches_unknown = False
-        for title, overlay in overlays.items():
-            is_timed = is_timed or overlay.is_timed
-            until_ms = min(until_ms or overlay.until_ms, overlay.until_ms or until_ms)
-            if overlay.indexed:
-                for derived in transaction.views[title]:
-                    derived.update(overlay.indexed)
-        return is_timed, until_ms
+        return self._in_flight.end()
 
     def run(self, words: list[Any], failure: Callable[[str, BaseException], Any]) -> Result:
         transaction, name = self._transaction, words[0]

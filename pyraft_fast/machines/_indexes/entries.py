@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import sys
 from collections.abc import Iterator
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -17,14 +18,13 @@ import msgspec
 from msgspec import inspect as kinds
 
 from pyraft_fast._native._index import comparable, fields_key, follow, prefixes, sort_key
-from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._indexes.layers import TOP
 from pyraft_fast.machines._indexes.properties import property_type
 from pyraft_fast.machines._values.codecs import Choice, Codec, ItemsCodec, RecordCodec, Scalar
 from pyraft_fast.machines._values.purpose import ANSWER, Purpose
 from pyraft_fast.machines._values.rare_codecs import Foreign
 from pyraft_fast.machines._values.value_type import ValueType
 
-TOP: Final = b"\xff"  # after a prefix, greater than all entries that have it
 NONE: Final = sort_key(None)
 BY_KEY: Final = ("@key",)  # the fields of an index without columns, in which only the keys count
 NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
@@ -169,6 +169,17 @@ def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
     return part
 
 
+def watched_fields(paths: list[tuple[tuple[str, ...], int]]) -> dict[str, Any] | None:
+    """Paths, each with the bit of its index, as the tree that a `FieldWatch` takes."""
+    if not all(path for path, _ in paths):
+        return None
+    fields = {}
+    for name in {path[0] for path, _ in paths}:
+        rests = [(path[1:], bit) for path, bit in paths if path[0] == name]
+        fields[sys.intern(name)] = sum({bit for _, bit in rests}), watched_fields(rests)
+    return fields
+
+
 class Gap(NamedTuple):
     """What is known of the place of an item that this release cannot read in full."""
 
@@ -188,7 +199,7 @@ class Layout:
         many = [column for column in self.columns if column.split is not None]
         if len(many) > 1:
             raise TypeError("an index can cover the elements of only one list")
-        self._kinds = bytes(sort_key(column.example)[0] for column in self.columns)
+        self.kinds = bytes(sort_key(column.example)[0] for column in self.columns)
         self.list_path = many[0].path[: many[0].split] if many else None
         self.steps = [
             (column.path[column.split :], column in many, column.comparable, column.kept)
@@ -208,26 +219,6 @@ class Layout:
             convert(follow(element if is_in_element else value, path))
             for path, is_in_element, convert, _ in self.steps
         ]
-
-    def bound(self, equal: tuple[Any, ...], given: Any) -> bytes | None:
-        """The sort keys of a subscript, and of a bound for the next fields up to its first None.
-
-        Returns None if they have other types than the fields.
-        """
-        prefix, parts = b"", equal + (given if isinstance(given, tuple) else (given,))
-        if not self.steps and parts != (None,):
-            raise TypeError("an index by key takes no value or range; look the key up in its dict")
-        for at, part in enumerate(parts[: len(self.steps)]):
-            if part is None and at >= len(equal):
-                break
-            if part != part:
-                raise CommandError("NaN cannot be a bound of an index")
-            _, _, convert, kept = self.steps[at]
-            key = sort_key(part if type(part) in kept else convert(part))
-            if key[0] != self._kinds[at] and part is not None:
-                return None
-            prefix += key
-        return prefix
 
     def gap_of(self, part: Any) -> Gap | None:
         """Where an item belongs, if its indexed `part` has `...` for a field of this index."""
@@ -250,7 +241,7 @@ class Layout:
     def place(self, fields: list[Any]) -> bytes:
         """The sort keys of a cursor's fields. Raises ValueError or TypeError."""
         keys = [*map(sort_key, fields)]
-        if any(key != NONE and key[0] != kind for key, kind in zip(keys, self._kinds, strict=True)):
+        if any(key != NONE and key[0] != kind for key, kind in zip(keys, self.kinds, strict=True)):
             raise ValueError(fields)
         return b"".join(keys)
 

@@ -2,29 +2,22 @@
 
 from __future__ import annotations
 
-import heapq
-import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import wraps
-from itertools import islice, pairwise
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar
 
 from pyraft_fast._commands.state.rules import EXACT_QUERIES
 from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import name_in
-from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._indexes.entries import (
-    BY_KEY,
-    TOP,
-    Layout,
-    count_equal,
-    fields_of_bound,
-    read_cursor,
-    write_cursor,
-)
+from pyraft_fast.errors import CommandError as CommandError  # earlier releases offered it here
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._indexes.entries import BY_KEY, Layout, count_equal, fields_of_bound
 from pyraft_fast.machines._indexes.indexer import Entries, Indexer
+from pyraft_fast.machines._indexes.layers import TOP
+from pyraft_fast.machines._indexes.query import Query
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -34,7 +27,6 @@ P = ParamSpec("P")
 R = TypeVar("R")
 V = TypeVar("V")
 Where = Callable[[V], object] | None
-SCAN_ITEMS_MAX: Final = 1000  # that one page passes to `where`, unless its limit is higher
 SHARDS: Final = 61  # has no effect, but earlier releases offered it
 
 
@@ -103,7 +95,9 @@ class Index(Generic[V]):
         if len(equal) > (len(self.fields) or 1):
             raise TypeError(f"{self._order.entries.name} has fewer fields than this subscript")
         selected: Index[V] = Index.__new__(Index)
-        vars(selected).update(vars(self), _equal=equal)
+        attributes = selected.__dict__
+        attributes.update(self.__dict__)
+        attributes["_equal"] = equal
         return selected
 
     if not TYPE_CHECKING:  # type checkers would accept any attribute
@@ -128,8 +122,7 @@ class Index(Generic[V]):
         reverse: bool = False,
     ) -> list[V]:  # fmt: skip
         """The values from `low` to `high`, after the first `offset`. A write may change them."""
-        query = self._query(low, high)
-        return [*map(query.fetch, query.names(reverse, limit, offset))]
+        return self._query(low, high).values(reverse, limit, offset)
 
     @_warning_of_lone_bound
     def keys(
@@ -137,8 +130,7 @@ class Index(Generic[V]):
         reverse: bool = False,
     ) -> list[Any]:  # fmt: skip
         """The keys that these items have in their table."""
-        query = self._query(low, high)
-        return [*map(query.table.key_of, query.names(reverse, limit, offset))]
+        return self._query(low, high).keys(reverse, limit, offset)
 
     @_warning_of_lone_bound
     def items(
@@ -166,11 +158,8 @@ class Index(Generic[V]):
             if not 0 < len(value) <= fields_left or any(field is None for field in value):
                 return None
         bound = None if value is ... else value
-        query = self._query(bound, bound)
-        for name in query.names(reverse=False, limit=1):
-            item: V = query.fetch(name)
-            return item
-        return None
+        found: list[V] = self._query(bound, bound).values(False, 1, 0)
+        return found[0] if found else None
 
     @_warning_of_lone_bound
     def page(
@@ -184,7 +173,7 @@ class Index(Generic[V]):
         more, so a page may be short or empty and still have a `next`.
         """
         query = self._query(low, high)
-        return query.page(query.fetch, after, limit, reverse, where)
+        return Page(*query.page(query.fetch, after, limit, reverse, where))
 
     @_warning_of_lone_bound
     def page_items(
@@ -193,10 +182,13 @@ class Index(Generic[V]):
     ) -> Page[tuple[Any, V]]:  # fmt: skip
         """The same with pairs of key and value."""
         query = self._query(low, high)
-        return query.page(query.item, after, limit, reverse, where)
+        return Page(*query.page(query.item, after, limit, reverse, where))
 
     def _query(self, low: Any, high: Any) -> Query:
-        return Query(self._order, low, high, self._equal)
+        order = self._order
+        if order.has_text_order:
+            order.check_range(low, high, len(self._equal))
+        return Query(order.indexer, order.entries, low, high, self._equal)
 
     def check(self, where: str, tables: Mapping[str, tuple[ValueType, ValueType]]) -> None:
         """Raise ConfigError unless the table exists and the fields can always be compared."""
@@ -226,6 +218,7 @@ class Order:
         self.indexer = known[0] if known else Indexer(table)
         self.entries = Entries(Layout(table.form, fields), unique, name)
         self.indexer.add(self.entries)
+        self.has_text_order = self.entries.layout.has_text_order
         self._warnings: set[tuple[str, str]] = set()  # with their commands
 
     @property
@@ -270,11 +263,11 @@ class Order:
 
     def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
         """The names within the bounds. This and the next four methods date from release 0.3."""
-        return [*Query(self, low, high).names(reverse, limit)]
+        return Query(self.indexer, self.entries, low, high, ()).names(reverse, limit, 0)
 
     def count(self, low: Any, high: Any) -> int:
         """How many items lie within the bounds."""
-        return Query(self, low, high).count()
+        return Query(self.indexer, self.entries, low, high, ()).count()
 
     def start(self) -> None:
         """See `View`."""
@@ -297,126 +290,3 @@ class Order:
         for (fields, name), (others, other) in pairwise(cut):
             if fields == others:
                 yield self.indexer.table.key_of(name), self.indexer.table.key_of(other)
-
-
-class Query:
-    """The entries between two bounds. Those of the running command replace the stored ones."""
-
-    def __init__(self, index: Order, low: Any, high: Any, equal: tuple[Any, ...] = ()) -> None:
-        indexer, order = self._indexer, self._order = index.indexer, index.entries
-        table = self.table = indexer.table
-        table.walk()
-        indexer.prepare(order)
-        self.fetch: Callable[[str], Any] = table.fetch
-        self._has_none = bool(equal)
-        if order.layout.has_text_order:
-            index.check_range(low, high, len(equal))
-        first = order.layout.bound(equal, low)
-        last = first if high is low else order.layout.bound(equal, high)
-        if first is None or last is None:
-            if self._has_none or order.sorted.count(b"", TOP):
-                fields = " and ".join(order.layout.fields) or "its values"
-                raise TypeError(f"the bound of an index over {fields} has another type")
-            first, last = first or b"", last or b""
-        if last.startswith(first):  # None sorts first, but "due until noon" does not mean "never"
-            first = last[: len(first) + 1]
-        self._first, self._end = first, last + TOP
-        if order.gaps:
-            indexer.check_gaps(order, self._first, self._end, len(equal) + count_equal(low, high))
-        self._touched = {*table.held, *table.changes}
-        self._own: list[bytes] = []
-        assignments = table.transaction.assignments
-        if self._touched or assignments is not None:
-            self._add_own(table if assignments is None else assignments.value_of(table))
-
-    def _add_own(self, assigned: Any) -> None:
-        table, layout = self.table, self._order.layout
-        if assigned is table:
-            values = {name: table.fetch(name) for name in self._touched if table.has(name)}
-        else:
-            values = {table.name_of(key): value for key, value in assigned.items()}
-            self._touched.update(table.in_order(), values)
-            self.fetch = values.__getitem__
-        for name, value in values.items():
-            end = self._indexer.end_of(name)
-            part = self._indexer.indexed_part_of_copy(value)
-            self._own += [key + end for key in layout.prefixes(part)]
-
-    def _within(self, entries: list[bytes]) -> list[bytes]:
-        if self._has_none:
-            entries = [entry.removeprefix(TOP) for entry in entries]
-        return [entry for entry in entries if self._first <= entry < self._end]
-
-    def item(self, name: str) -> tuple[Any, Any]:
-        """The key and the value of an item."""
-        return self.table.key_of(name), self.fetch(name)
-
-    def names(self, reverse: bool, limit: int | None, offset: int = 0) -> Iterator[str]:
-        """The names of up to `limit` items that follow the first `offset`."""
-        if offset < 0:
-            raise ValueError(f"an offset cannot be negative, as {offset} is")
-        if limit is not None and limit > 0:
-            limit = min(limit + offset, sys.maxsize)
-        return map(name_in, self._entries(reverse, limit)[offset:])
-
-    def _entries(self, reverse: bool, limit: int | None) -> list[bytes]:
-        table, touched, order = self.table, self._touched, self._order
-        limit = sys.maxsize if limit is None else limit
-        if limit < 0:
-            raise ValueError(f"a limit cannot be negative, as {limit} is")
-        if not (touched or table.may_have_due):
-            return order.take(self._first, self._end, reverse, limit, self._has_none)
-        stored = (
-            entry
-            for entry in order.between(self._first, self._end, reverse, self._has_none)
-            if (name := name_in(entry)) not in touched and table.was_there(name)
-        )
-        own = sorted(self._within(self._own), reverse=reverse)
-        return [*islice(heapq.merge(stored, own, reverse=reverse), limit)]
-
-    def count(self) -> int:
-        """How many entries there are."""
-        if self.table.may_have_due:
-            return len(self._entries(False, None))
-        stale = self._within(self._indexer.entries_of(self._order, self._touched))
-        stored = self._order.sorted.count(self._first, self._end)
-        if self._has_none:
-            stored += self._order.sorted.count(TOP + self._first, TOP + self._end)
-        return stored - len(stale) + len(self._within(self._own))
-
-    def page(
-        self, get: Callable[[str], V], after: str | None, limit: int, reverse: bool,
-        where: Where[Any],
-    ) -> Page[V]:  # fmt: skip
-        """The entries that follow a cursor. It holds the item's name too, so it is never a tie."""
-        if limit < 1:
-            raise CommandError(f"a page needs a limit of at least 1, not {limit}")
-        if after:
-            try:
-                self._skip(read_cursor(after), reverse)
-            except (TypeError, ValueError, ArithmeticError):
-                raise CommandError(f"{after!r:.100} is not a cursor of this index") from None
-        scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)
-        entries, items = self._entries(reverse, scanned_max + 1), []
-        for scanned, entry in enumerate(entries, 1):
-            name = name_in(entry)
-            if where is None or where(self.fetch(name)):
-                items.append(get(name))
-            if (len(items) == limit or scanned == scanned_max) and scanned < len(entries):
-                return Page(items, self._cursor(entry, name))
-        return Page(items, None)
-
-    def _cursor(self, entry: bytes, name: str) -> str:
-        if name in self._touched:
-            value = self._indexer.indexed_part_of_copy(self.fetch(name))
-        else:
-            value = self._indexer.fields_of(name)
-        return write_cursor(self._order.layout.fields_in(entry, value), name)
-
-    def _skip(self, cursor: list[Any], reverse: bool) -> None:
-        *fields, name = cursor
-        entry = self._order.layout.place(fields) + self._indexer.end_of(name)
-        if reverse:
-            self._end = min(self._end, entry)
-        else:
-            self._first = max(self._first, entry + b"\0")

@@ -15,7 +15,8 @@ from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
 from pyraft_fast.errors import CommandError, Duplicate
-from pyraft_fast.machines._indexes.entries import TOP, Gap, Layout, projection
+from pyraft_fast.machines._indexes.entries import Gap, Layout, projection, watched_fields
+from pyraft_fast.machines._indexes.layers import TOP, EntrySet, Layer, rest_of, take
 from pyraft_fast.machines._indexes.properties import evaluated
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import View
@@ -39,6 +40,8 @@ class Entries:
         self.is_unique = is_unique
         self.sorted = SortedEntries()
         self.gaps: dict[str, Gap] = {}  # by name: the unreadable items that it lacks
+        self.bit = 0  # stands for it in a `FieldWatch`
+        self.in_flight: Layer | None = None  # as the stage has last seen it
 
     def extend(self, entries: list[bytes]) -> None:
         """Add entries, as release 0.5 allowed."""
@@ -49,18 +52,23 @@ class Entries:
         self, first: bytes, end: bytes, reverse: bool, limit: int, has_none: bool
     ) -> list[bytes]:
         """Up to `limit` entries from `first` up to `end`."""
-        found = self.sorted.between(first, end, reverse, limit)
-        if has_none and (more := self.sorted.between(TOP + first, TOP + end, reverse, limit)):
-            return sorted(found + [entry[1:] for entry in more], reverse=reverse)[:limit]
-        return found
+        return take(self.sorted, first, end, reverse, limit, has_none)
 
     def between(
         self, first: bytes, end: bytes, reverse: bool = False, has_none: bool = False
     ) -> Iterator[bytes]:
         """All of them."""
-        while found := self.take(first, end, reverse, PAGE_ENTRIES, has_none):
-            yield from found
-            first, end = (first, found[-1]) if reverse else (found[-1] + b"\0", end)
+        return _all_between(self.sorted, first, end, reverse, has_none)
+
+
+def _all_between(
+    entries: EntrySet, first: bytes, end: bytes, reverse: bool = False, has_none: bool = False
+) -> Iterator[bytes]:
+    while found := take(entries, first, end, reverse, PAGE_ENTRIES, has_none):
+        yield from found
+        if len(found) < PAGE_ENTRIES:
+            return
+        first, end = rest_of(first, end, reverse, found[-1])
 
 
 class Indexer(View):
@@ -70,6 +78,9 @@ class Indexer(View):
         super().__init__(table)
         self.orders: list[Entries] = []
         self.key_of = None if table.has_texts else table.names.key  # so that 9 comes before 10
+        self.is_ready = False  # `prepare` has nothing to do
+        self.watched_fields: dict[str, Any] | None = None  # see `FieldWatch`
+        self._layers: list[Layer] = []  # those of the indexes' changes in flight
         self._readers: list[Callable[[Any, Purpose], Any]] = []  # of indexed fields, the best first
         self._notes = noting()
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
@@ -84,10 +95,13 @@ class Indexer(View):
 
     def add(self, order: Entries) -> None:
         """Add an index, before the first item."""
+        order.bit = 1 << len(self.orders) % 64  # indexes may share a bit
         self.orders.append(order)
         columns = [column for order in self.orders for column in order.layout.columns]
         paths = [column.path for column in columns]
         self._paths = paths if any(column.has_property for column in columns) else []
+        used = [(column.path, one.bit) for one in self.orders for column in one.layout.columns]
+        self.watched_fields = None if self._paths else watched_fields(used)
         part = projection(self.table.form.codec, paths)
         self._readers = [lambda stored, notes: part.lift(decode(stored), notes), self._read_all]
         if self._paths or self.table.form.is_simple:
@@ -100,7 +114,8 @@ class Indexer(View):
 
     def _clear(self) -> None:
         for order in self.orders:
-            order.sorted, order.gaps = SortedEntries(), {}
+            order.sorted, order.gaps, order.in_flight = SortedEntries(), {}, None
+        self.is_ready, self._layers = False, []
         self._indexed, self._kept, self._incomplete = {}, {}, set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
@@ -137,7 +152,7 @@ class Indexer(View):
                 value = self.table.form.fetch(self.table.form.keep(value))
         return self.indexed_part(value)
 
-    def _fields(self, name: str, stored: Any) -> Any:
+    def part_of_stored(self, name: str, stored: Any) -> Any:
         """The indexed part of a stored value, or `...` if that cannot be read."""
         if self._kept and name in self._kept and self._indexed[name] is stored:
             return self._kept[name]
@@ -166,35 +181,63 @@ class Indexer(View):
 
     def fields_of(self, name: str) -> Any:
         """The indexed part of an item that the indexes have."""
-        return self._fields(name, self._indexed[name])
+        return self.part_of_stored(name, self._indexed[name])
 
-    def entries_of(self, order: Entries, names: Iterable[str]) -> list[bytes]:
-        """The entries that an index has for some items."""
-        return [
-            prefix + self.end_of(name)
-            for name in names
-            if name in self._indexed
-            for prefix in order.layout.prefixes(self.fields_of(name))
-        ]
+    def entries_from(self, order: Entries, name: str, part: Any) -> list[bytes]:
+        """The entries of an item with this indexed part. `...` stands for no item."""
+        if part is ...:
+            return []
+        end = self.end_of(name)
+        return [prefix + end for prefix in order.layout.prefixes(part)]
+
+    def stored_entries(self, order: Entries, name: str) -> list[bytes]:
+        """The entries that an index has for an item."""
+        return self.entries_from(order, name, self.fields_of(name)) if name in self._indexed else []
+
+    def staged(self, order: Entries) -> EntrySet:
+        """The entries of an index, with the changes in flight if the command runs on the stage."""
+        overlay, layer = self.table.overlay, order.in_flight
+        if overlay is None or not overlay.items:
+            return order.sorted
+        if layer is None or not overlay.is_followed(order, layer.unseen):
+            layer = order.in_flight = Layer(order.sorted)
+            layer.unseen = overlay.follow(order)
+            self._layers = [one.in_flight for one in self.orders if one.in_flight is not None]
+        unseen, layer.unseen = layer.unseen, set()  # if we are interrupted, the layer starts over
+        for name in unseen:
+            if name in overlay.items:
+                stored = overlay.items[name]
+                part = ... if stored is None else self.part_of_stored(name, stored)
+                after = self.entries_from(order, name, part)
+                layer.put(name, self.stored_entries(order, name), after)
+            else:
+                layer.drop(name)
+        unseen.clear()
+        layer.unseen = unseen
+        return layer
 
     def _refresh(self, names: Iterable[str]) -> None:
-        indexed, raw, notes = self._indexed, self.table.raw, self._notes
+        indexed, table, notes = self._indexed, self.table, self._notes
         for name in names:
-            old, new = indexed.get(name), raw(name)
+            old, new = indexed.get(name), table.raw(name)
             if old is new:
                 continue
+            for layer in self._layers:
+                if name in layer.items:
+                    layer.unseen.add(name)
             before = after = ...
             if old is not None:
-                before = self._fields(name, old)
+                before = self.part_of_stored(name, old)
                 self._kept.pop(name, None)
                 self._incomplete.discard(name)
                 for order in self.orders:
                     order.gaps.pop(name, None)
                 del indexed[name]
             if new is not None:
-                after, indexed[name] = self._fields(name, new), new
+                after, indexed[name] = self.part_of_stored(name, new), new
                 if notes.lacks_generated:
                     self._incomplete.add(name)
+                    self.is_ready = False
                 if self._has_failed:
                     self._note_gaps(name, after)
                 if notes.lacks_generated or self._paths:
@@ -214,11 +257,13 @@ class Indexer(View):
             gap = order.layout.gap_of(part)
             if gap is not None:
                 order.gaps[name] = gap
+                self.is_ready = False
 
     def prepare(self, order: Entries) -> None:
         """Make an index usable for the running command. Raises TryAgain."""
         table = self.table
         self._complete()
+        self.is_ready = not self._incomplete and not any(one.gaps for one in self.orders)
         if order.gaps and is_replayed_below(table.transaction, EXACT_QUERIES):
             has_property = any(column.has_property for column in order.layout.columns)
             if has_property or table.transaction.level >= LEVEL_MIN:
@@ -264,18 +309,22 @@ class Indexer(View):
         owners: dict[bytes, list[str]] = {}
         for name, stored in changes.items():
             if stored is not None:
-                self.prepare(order)
-                for prefix in order.layout.prefixes(self._fields(name, stored)):
+                if not self.is_ready or table.transaction.walk_max:
+                    self.prepare(order)
+                for prefix in order.layout.prefixes(self.part_of_stored(name, stored)):
                     if not prefix.startswith(TOP):  # any number of items may have None
                         owners.setdefault(prefix, []).append(name)
+        if not owners:
+            return
+        entries = self.staged(order)
         for prefix, names in owners.items():
             stayed = filter(table.was_there, names)
-            kept = [name for name in stayed if prefix + self.end_of(name) in order.sorted]
+            kept = [name for name in stayed if prefix + self.end_of(name) in entries]
             if kept == names:  # items that were equal before the index existed can still be edited
                 continue
             if order.gaps:
                 self.check_gaps(order, prefix, prefix + TOP, len(order.layout.columns))
-            others = map(name_in, order.between(prefix, prefix + TOP))
+            others = map(name_in, _all_between(entries, prefix, prefix + TOP))
             unchanged = (n for n in others if n not in changes and table.was_there(n))
             owner = next(unchanged, (kept or names)[0] if names[1:] else None)
             if owner is not None:

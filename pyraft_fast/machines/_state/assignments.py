@@ -120,6 +120,7 @@ class Assignments:
         self.undo()
         for table, rows in contents:
             table.clear()
+            table.key_order = None  # it would miss the items that follow
             for name, stored, seconds in rows:
                 table.check_write(name)
                 table.changes.pop(name, None)  # it gets a new position

@@ -50,12 +50,12 @@ class CounterTable(StoredDict):
 
     def update(self, other: Any = (), **more: Any) -> None:
         """Add counts, or count the elements of an iterable."""
-        for key, count in _counts(other, more).items():
+        for key, count in _tally(other, more).items():
             self._add(key, count)
 
     def subtract(self, other: Any = (), **more: Any) -> None:
         """The opposite of `update`."""
-        for key, count in _counts(other, more).items():
+        for key, count in _tally(other, more).items():
             self._add(key, -count)
 
     def _add(self, key: Any, count: int) -> None:
@@ -126,3 +126,13 @@ class PausedTtlTable(StoredDict):
 
 def _counts(other: Any, more: dict[str, Any]) -> Counter[Any]:
     return Counter(other.copy() if isinstance(other, StoredDict) else other, **more)
+
+
+def _tally(other: Any, more: dict[str, Any]) -> dict[Any, int]:
+    """Like `_counts`. Making a Counter takes longer than counting a short list."""
+    if more or type(other) not in (list, tuple, set):
+        return _counts(other, more)
+    counts: dict[Any, int] = {}
+    for key in other:
+        counts[key] = counts.get(key, 0) + 1
+    return counts

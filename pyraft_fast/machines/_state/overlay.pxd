@@ -7,18 +7,27 @@ cdef class Overlay:
     cdef public object store
     cdef public object data
     cdef public object ends
-    cdef public dict items
-    cdef public dict deadlines
-    cdef public set moved
-    cdef public list unindexed
-    cdef public list indexed
+    cdef public dict items, deadlines, changed_by, moved, appended
     cdef public bint is_timed
-    cdef public long long until_ms
-    cdef object _growth
+    cdef public long long until_ms, earliest_ms
+    cdef list _unwalked
+    cdef dict _unseen, _gains
+    cdef Py_ssize_t _growth
+    cdef bint _is_near
 
-    @cython.locals(is_there=bint)
+    cpdef begin_batch(self)
+    cdef bint _has_near_deadline(self) except -1
+    cdef _note_deadline(self, deadline)
+    cpdef bint has_due(self) except -1
     cpdef add(self, dict changes, dict deadlines, removed)
+    cpdef retire(self, dict changes, dict deadlines)
+    cdef _release(self, name, call)
+    cpdef set follow(self, follower)
+    cpdef bint is_followed(self, follower, unseen) except -1
+    @cython.locals(unseen=set)
+    cdef _notify(self, dict changes, dict deadlines)
     cpdef deadline_of(self, str name)
     cpdef find(self, str name)
     cdef bint _is_ahead(self, long long deadline) except -1
+    cpdef walk(self)
     cpdef bint has(self, str name) except -1

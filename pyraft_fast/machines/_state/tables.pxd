@@ -47,6 +47,10 @@ cdef class StoredDict(StoreView):
     cpdef remove(self, str name)
     cpdef walk(self)
     cpdef bint has(self, str name) except -1
+    cpdef bint exists(self, str name) except -1
+    cpdef bint has_due(self) except -1
+    cdef _find_key_order(self)
+    cpdef count_stored(self)
     cpdef bint was_there(self, str name) except -1
     cpdef forget(self)
     cpdef capture(self, list captured)

@@ -6,7 +6,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from datetime import timedelta
-from itertools import chain, filterfalse
 from typing import Any, Final
 
 import msgspec
@@ -19,6 +18,7 @@ from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.expiry import keeps_expiry, warn_unstated
+from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.transaction import (
     GONE,
     MachineTransaction,
@@ -208,6 +208,10 @@ class StoredDict(StoreView):
             self.enter()
         if self.transaction.looks is not None:
             self.transaction.looks.append((self.title, name))
+        return self.exists(name)
+
+    def exists(self, name: str) -> bool:
+        """The same for a command that has called `walk`."""
         if self.held and name in self.held:
             return True
         if self.changes and name in self.changes:
@@ -261,6 +265,8 @@ class StoredDict(StoreView):
         elif self.is_simple and type(value) is self.kind and storable(value):
             self.check_write(name)
             self.changes[name] = value
+            if self.key_order is not None:
+                self.key_order.put(name)
         else:
             self.assign(name, value)
 
@@ -321,21 +327,25 @@ class StoredDict(StoreView):
         """
         self.walk()
         self.check_size()
-        gone = self.removed | {name for name, stored in self.changes.items() if stored is None}
-        new = [
-            name
-            for name in ({**self.changes, **self.held} if self.set_names else self.changes)
-            if self.changes.get(name, GONE) is not None
-            and (name in gone or not self.was_there(name))
-        ]
-        old: Iterator[str] = reversed(self.data) if backwards else iter(self.data)
+        key_order = self._find_key_order()
+        return self.stored_names(backwards) if key_order is None else key_order.names(backwards)
+
+    def _find_key_order(self) -> KeyOrder | None:
+        """The command's `KeyOrder`, or None while the stored names need no correction."""
+        if self.key_order is None and (self.changes or self.set_names or self.has_due()):
+            self.key_order = KeyOrder(self)
+        return self.key_order
+
+    def stored_names(self, backwards: bool) -> Iterator[str]:
+        """The names of the items that existed before this command."""
         if self.overlay is not None:
-            old = self.overlay.names(backwards)
-        elif self.ends and self.store.has_due:
-            old = filter(self.store.check_ttl, old)
-        if gone:
-            old = filterfalse(gone.__contains__, old)
-        return chain(reversed(new), old) if backwards else chain(old, new)
+            return self.overlay.names(backwards)
+        names: Iterator[str] = reversed(self.data) if backwards else iter(self.data)
+        return filter(self.store.check_ttl, names) if self.has_due() else names
+
+    def count_stored(self) -> int:
+        """How many items existed before this command."""
+        return self.store.live_count() if self.overlay is None else self.overlay.count()
 
     def keys_of(self, names: Iterator[str]) -> Iterator[Any]:
         """The keys that are stored under these names."""
@@ -362,10 +372,20 @@ class StoredDict(StoreView):
                 "loop over a list() of it", self.transaction.command, self.title,
             )  # fmt: skip
 
-    @property
-    def may_have_due(self) -> bool:
+    def has_due(self) -> bool:
         """Whether an item that a view lists may have expired."""
-        return self.store.has_due or (self.overlay is not None and bool(self.overlay.deadlines))
+        if self.overlay is not None and self.overlay.has_due():
+            return True
+        return bool(self.ends) and self.store.has_due
+
+    def due_names(self, count_max: int) -> list[str] | None:
+        """The names of those items. None if it would have to look at more than `count_max`."""
+        overlay = self.overlay
+        in_flight = overlay.deadlines if overlay is not None and overlay.has_due() else {}
+        names = self.store.due_candidates(count_max - len(in_flight))
+        if names is None:
+            return None
+        return [name for name in names.union(in_flight) if not self.was_there(name)]
 
     def __iter__(self) -> Iterator[Any]:
         return skipping_removed(self, self.keys_of(self.in_order()))
@@ -375,10 +395,8 @@ class StoredDict(StoreView):
 
     def __len__(self) -> int:
         self.walk()
-        count: int = self.store.live_count() if self.overlay is None else self.overlay.count()
-        for name in self.set_names.union(self.changes):
-            count += int(self.changes.get(name, GONE) is not None) - int(self.was_there(name))
-        return count
+        key_order = self._find_key_order()
+        return self.count_stored() if key_order is None else key_order.count()
 
     def keys(self) -> Any:
         """All keys."""

@@ -66,7 +66,7 @@ cdef class StoreView:
     cdef public dict changes
     cdef public dict deadlines
     cdef public set removed
-    cdef public set updated
+    cdef public set updated, remembered
     cdef public list views
     cdef public object conversion
     cdef public bint is_incomplete
@@ -74,13 +74,14 @@ cdef class StoreView:
     cdef public object key
     cdef tuple alone
     cdef public Overlay overlay
+    cdef public object follower, key_order
+    cdef public long long edits
 
     cpdef ValueType form_of(self, str name)
     cpdef ValueType codec_of(self, str name)
     cpdef before(self, str name)
     @cython.locals(overlay=Overlay)
     cdef found(self, str name)
-    @cython.locals(overlay=Overlay)
     cpdef raw(self, str name)
     cpdef bint has_deadlines(self) except -1
     cpdef stored_deadline(self, str name)

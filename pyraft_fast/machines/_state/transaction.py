@@ -28,6 +28,7 @@ from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS, EXACT_VALUES
 from pyraft_fast._legacy.machines.factories import item_lacks_varying
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, NeedsServingThread, TryAgain
+from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.views import View
 from pyraft_fast.machines._values.messages import explained
@@ -265,6 +266,11 @@ class StoreView:
         self.key: Any = title  # wakes blocked callers that looked at all items
         self.alone = (self,)
         self.overlay: Overlay | None = None  # while a call on the stage uses this part
+        self.remembered: set[int] = set()  # the ids of the values that `remember` has kept
+        # These two follow the running command's changes, once it has needed them.
+        self.follower: Any = None  # for the table's indexes; see `_indexes.own_changes`
+        self.key_order: KeyOrder | None = None
+        self.edits = 0  # counts the items that commands have begun to set or remove
 
     def form_of(self, name: str) -> ValueType:
         """The type of an item."""
@@ -290,10 +296,7 @@ class StoreView:
         return self.conversion.current(name, stored)
 
     def raw(self, name: str) -> Any:
-        """Like `found`, for views: outside commands too, and also for an item that has expired."""
-        overlay = self.transaction.overlays.get(self.title) if self.transaction.overlays else None
-        if overlay is not None and name in overlay.items:
-            return overlay.items[name]
+        """Like `found`, for views: without the changes in flight, and even if it has expired."""
         stored = get_untracked(self.data, name)
         if self.conversion is None or stored is None:
             return stored if self.first_defaults is None else self.with_first(name, stored)
@@ -319,7 +322,7 @@ class StoreView:
     def forget(self) -> None:
         """Drop the finished command's copies and changes."""
         self.is_used = False
-        self.overlay = None
+        self.overlay = self.follower = self.key_order = None
         if self.held:
             self.held.clear()
             self.set_names.clear()
@@ -331,6 +334,8 @@ class StoreView:
             self.removed.clear()
         if self.updated:
             self.updated.clear()
+        if self.remembered:
+            self.remembered.clear()
 
     def enter(self) -> None:
         """Register this part with the running command."""
@@ -350,6 +355,8 @@ class StoreView:
         """The value of an item, or GONE."""
         self._note_use(name)
         if self.held and name in self.held:
+            if self.follower is not None:
+                self.follower.note_fetch(name, self.held[name])
             return self.held[name]
         stored = self.changes[name] if self.changes and name in self.changes else self.found(name)
         if stored is None:
@@ -386,7 +393,18 @@ class StoreView:
                 self.transaction.fetched.append((form, value))
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
+            if self.follower is not None:
+                self.follower.note_fetch(name, value)
+                if notes.lacks_generated:  # the index has made up another default
+                    self.follower.note_change(name)
         return value
+
+    def restore(self, name: str, edits: int) -> None:
+        """A savepoint has put an item back as it was when there had been this many `edits`."""
+        if self.follower is not None:
+            self.follower.note_change(name)
+        if self.edits != edits:
+            self.key_order = None
 
     def remember(self, name: str) -> None:
         """Add a held value to the transaction's `fetched`, unless the command has set it."""
@@ -394,6 +412,7 @@ class StoreView:
             form = self.codec_of(name)
             if form.classes:
                 self.transaction.fetched.append((form, self.held[name]))
+                self.remembered.add(id(self.held[name]))
 
     def unreadable(self, name: str, error: Exception) -> Exception:
         """The error for an item that cannot be decoded."""
@@ -438,6 +457,8 @@ class StoreView:
             self.changes.pop(name, None)
             self.held[name] = value
             self.set_names.add(name)
+        if self.key_order is not None:
+            self.key_order.put(name)
         if self.deadlines:
             self.deadlines.pop(name, None)
 
@@ -455,6 +476,8 @@ class StoreView:
         self.changes[name] = None
         self.removed.add(name)
         self.updated.discard(name)
+        if self.key_order is not None:
+            self.key_order.remove(name)
 
     def check_write(self, name: str) -> None:
         """Raise CommandError if the caller may not change the state."""
@@ -470,6 +493,9 @@ class StoreView:
             raise self.transaction.deferred(error)
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
+        self.edits += 1
+        if self.follower is not None:
+            self.follower.note_change(name)
 
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
         """Like `ValueType.keep`, with constraints. Raises a CommandError that names the item."""

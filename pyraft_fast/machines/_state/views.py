@@ -1,3 +1,4 @@
+# cython: binding=False
 """Lookup structures that each node derives from a table for itself.
 
 A view is not replicated and not in snapshots. After a start or a migration the node builds it
@@ -13,6 +14,7 @@ from typing import Any, Final
 
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import NeedsServingThread, TryAgain
+from pyraft_fast.machines._state.overlay import Overlay
 
 logger = get_logger(__name__)
 
@@ -102,7 +104,7 @@ class View:
 
     def _complete(self) -> None:
         """Build what is missing. A read gets TryAgain if that would stall the node."""
-        table, overlay = self.table, self.table.overlay
+        table = self.table
         table.check_size()
         if not self._is_started or self._steps is not None:
             if table.transaction.in_direct_read():  # where a signal handler could interrupt a step
@@ -114,12 +116,6 @@ class View:
                 raise table.transaction.deferred(error)
             while self._step():
                 continue
-            self.update(() if overlay is None else overlay.indexed)
-        if overlay is not None and overlay.unindexed:  # the stage takes these changes back
-            names, overlay.unindexed = overlay.unindexed, []
-            overlay.indexed += names
-            for view in table.views:
-                view.update(names)
 
 
 class Spellings(View):
@@ -129,22 +125,48 @@ class Spellings(View):
         super().__init__(table)
         self._names: dict[str, tuple[str, ...]] = {}  # by canonical name, where they differ from it
         self.asked: dict[str, set[str]] = {}  # the same for keys that the running command used
+        self._in_flight: dict[str, set[str]] = {}  # and for those that the stage has set
+        self._unseen: set[str] | None = None  # see `Overlay.follow`
         self._has_warned = False
 
     def _clear(self) -> None:
         self._names = {}
 
+    def _canonical(self, name: str) -> str | None:
+        """None for a key that no other key equals, such as a NaN of an earlier release."""
+        try:
+            canonical: str = self.table.names.canonical(self.table.key_of(name))
+        except Exception:
+            return None
+        return canonical
+
+    def _follow(self, overlay: Overlay) -> None:
+        """Bring `_in_flight` up to date."""
+        unseen = self._unseen
+        if unseen is None or not overlay.is_followed(self, unseen):
+            self._in_flight = {}
+            unseen = self._unseen = overlay.follow(self)
+        for name in unseen:
+            canonical = self._canonical(name)
+            if canonical is None:
+                continue
+            names = self._in_flight.setdefault(canonical, set())
+            if name in overlay.items:
+                names.add(name)
+            else:
+                names.discard(name)
+            if not names:
+                del self._in_flight[canonical]
+        unseen.clear()
+
     def _refresh(self, names: Iterable[str]) -> None:
         table = self.table
         for name in names:
-            try:
-                canonical = table.names.canonical(table.key_of(name))
-            except Exception:  # a key that no other key equals, such as a NaN of an earlier release
+            canonical = self._canonical(name)
+            if canonical is None:
                 continue
             known = {*self._names.pop(canonical, ()), name} - {canonical}
-            stored = tuple(
-                name for name in known if name in table.data or table.raw(name) is not None
-            )
+            stored = tuple([one for one in known if one in table.data])
             if stored:
                 self._names[canonical] = stored
             if len(stored) + (canonical in table.data) > 1 and not self._has_warned:
@@ -163,4 +185,7 @@ class Spellings(View):
             table.transaction.looks.append(table.key)
         asked = self.asked.setdefault(canonical, {canonical})
         asked.add(name)
+        if table.overlay is not None and table.overlay.items:
+            self._follow(table.overlay)
+            asked.update(self._in_flight.get(canonical, ()))
         return min(filter(table.has, asked.union(self._names.get(canonical, ()))), default=name)

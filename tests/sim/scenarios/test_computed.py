@@ -322,6 +322,22 @@ def test_an_error_about_changes_in_flight_waits_for_them(cluster: Cluster) -> No
     assert isinstance(first.value, Uncertain) and isinstance(second.value, Uncertain)
 
 
+@pytest.mark.parametrize(("bytes_max", "runs"), [(stage.IN_FLIGHT_BYTES_MAX, 2), (100_000, 1)])
+def test_the_changes_in_flight_are_bounded_in_bytes(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, bytes_max: int, runs: int
+) -> None:
+    monkeypatch.setattr(stage, "IN_FLIGHT_BYTES_MAX", bytes_max)
+    leader, followers = cluster.leader(), cluster.followers()
+    cluster.pause(*followers)
+    for _ in range(2):
+        send(leader, "shop.fill", 1000)
+        last = send(leader, "shop.draw")
+        cluster.run(0.01)
+    assert len(RUNS) == runs
+    cluster.resume(*followers)
+    assert cluster.wait(last)[0] == 2
+
+
 def test_reads_see_nothing_in_flight(cluster: Cluster) -> None:
     leader = cluster.leader()
     cluster.pause(*cluster.followers())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -79,3 +80,27 @@ class Bench:
         for words in self.versions.entries_at_once(self.lineage):
             self.versions.apply(self.node, words)
         return self
+
+
+class Flight:
+    """Computes calls as the stage does, and applies them later."""
+
+    def __init__(self, bench: Bench) -> None:
+        self.executor = bench.versions.executor
+        self.sent: deque[tuple[list[Any], Any]] = deque()
+
+    def compute(self, words: list[Any]) -> Any:
+        self.executor.begin([[result[1]] for _, result in self.sent if result[1]])
+        result = self.executor.run(words, _raise)
+        self.executor.end()
+        self.sent.append((words, result))
+        return result[3]
+
+    def apply(self, count: int) -> None:
+        for _ in range(min(count, len(self.sent))):
+            words, result = self.sent.popleft()
+            self.executor.apply(words, result[0], None, False)
+
+
+def _raise(name: str, error: BaseException) -> None:
+    raise error

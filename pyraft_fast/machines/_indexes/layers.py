@@ -1,0 +1,125 @@
+# cython: binding=False
+"""Sorted entries that differ from others in a few items, without changing those.
+
+A write on the stage sees three levels: the stored entries, a layer with the changes in flight, and
+a layer with its own changes.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, Protocol
+
+from pyraft_fast._native._index import SortedEntries
+
+TOP: Final = b"\xff"  # after a prefix, greater than all entries that have it
+RUN_ENTRIES_MIN: Final = 8  # a shorter run of hidden entries is filtered instead of skipped
+
+
+class EntrySet(Protocol):
+    """What `SortedEntries` and `Layer` have in common. A range excludes its `end`."""
+
+    def __contains__(self, entry: bytes, /) -> bool:
+        """Whether it has an entry."""
+
+    def count(self, first: bytes, end: bytes, /) -> int:
+        """How many entries lie in a range."""
+
+    def between(self, first: bytes, end: bytes, reverse: bool, limit: int, /) -> list[bytes]:
+        """Up to `limit` entries of a range, from the lowest on or from the highest."""
+
+
+def take(
+    entries: EntrySet, first: bytes, end: bytes, reverse: bool, limit: int, has_none: bool
+) -> list[bytes]:
+    """Up to `limit` entries of a range. With `has_none`, it includes those with a None."""
+    found = entries.between(first, end, reverse, limit)
+    if has_none and (more := entries.between(TOP + first, TOP + end, reverse, limit)):
+        return sorted(found + [entry[1:] for entry in more], reverse=reverse)[:limit]
+    return found
+
+
+def rest_of(first: bytes, end: bytes, reverse: bool, last: bytes) -> tuple[bytes, bytes]:
+    """The part of a range that follows the entry `last`."""
+    return (first, last) if reverse else (last + b"\0", end)
+
+
+class Layer:
+    """The entries `below`, without those that it hides, and with those that it adds."""
+
+    def __init__(self, below: EntrySet) -> None:
+        self.below = below
+        self.items: dict[str, tuple[list[bytes], list[bytes]]] = {}  # the entries below, and here
+        self.unseen: Any = set()  # the items that its owner has yet to bring up to date
+        self._hidden = SortedEntries()  # all of these are below
+        self._added = SortedEntries()  # none of these are
+
+    def put(self, name: str, before: list[bytes], after: list[bytes]) -> None:
+        """Give an item the entries `after`. `before` are those that it has below."""
+        self.drop(name)
+        self.items[name] = before, after
+        if before != after:
+            for entry in set(before).difference(after):
+                self._hidden.add(entry)
+            for entry in set(after).difference(before):
+                self._added.add(entry)
+
+    def drop(self, name: str) -> None:
+        """Let an item have the entries that it has below."""
+        if name in self.items:
+            before, after = self.items.pop(name)
+            if before != after:
+                for entry in before:
+                    self._hidden.discard(entry)
+                for entry in after:
+                    self._added.discard(entry)
+
+    def __contains__(self, entry: bytes) -> bool:
+        return entry in self._added or (entry in self.below and entry not in self._hidden)
+
+    def count(self, first: bytes, end: bytes) -> int:
+        """See `EntrySet`."""
+        count: int = self.below.count(first, end)
+        return count - self._hidden.count(first, end) + self._added.count(first, end)
+
+    def between(self, first: bytes, end: bytes, reverse: bool, limit: int) -> list[bytes]:
+        """See `EntrySet`."""
+        found = self._visible(first, end, reverse, limit)
+        if self._added.size and (added := self._added.between(first, end, reverse, limit)):
+            return sorted(found + added, reverse=reverse)[:limit]
+        return found
+
+    def _visible(self, first: bytes, end: bytes, reverse: bool, limit: int) -> list[bytes]:
+        """The first entries below that are not hidden."""
+        if not self._hidden.size:
+            return self.below.between(first, end, reverse, limit)
+        found: list[bytes] = []
+        wanted = limit
+        while True:
+            some = self.below.between(first, end, reverse, wanted)
+            for entry in some:
+                if entry not in self._hidden:
+                    found.append(entry)
+            if len(some) < wanted or len(found) >= limit:
+                return found[:limit]
+            first, end = rest_of(first, end, reverse, some[-1])
+            first, end = self._skip_hidden(first, end, reverse)
+            wanted = max(limit - len(found), RUN_ENTRIES_MIN)
+
+    def _skip_hidden(self, first: bytes, end: bytes, reverse: bool) -> tuple[bytes, bytes]:
+        """A range without the run of hidden entries at its start, such as a queue's taken jobs.
+
+        If there are only 64 entries below up to the 64th hidden one, then all of them are hidden.
+        The steps double until that fails, and then halve.
+        """
+        step, is_growing = RUN_ENTRIES_MIN, True
+        while step >= RUN_ENTRIES_MIN:
+            last = self._hidden.nth(first, end, reverse, step - 1)
+            if last is not None and self._count_through(first, end, reverse, last) == step:
+                first, end = rest_of(first, end, reverse, last)
+            else:
+                is_growing = False
+            step = step * 2 if is_growing else step // 2
+        return first, end
+
+    def _count_through(self, first: bytes, end: bytes, reverse: bool, last: bytes) -> int:
+        return self.below.count(last, end) if reverse else self.below.count(first, last + b"\0")

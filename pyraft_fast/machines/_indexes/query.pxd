@@ -1,0 +1,33 @@
+cimport cython
+
+from pyraft_fast.machines._indexes.indexer cimport Indexer
+from pyraft_fast.machines._indexes.layers cimport rest_of, take
+from pyraft_fast.machines._indexes.own_changes cimport OwnChanges, OwnLayer
+from pyraft_fast.machines._state.tables cimport StoredDict
+
+
+@cython.final
+cdef class Query:
+    cdef Indexer _indexer
+    cdef object _order, _source
+    cdef StoredDict _table
+    cdef OwnChanges _own
+    cdef OwnLayer _layer
+    cdef dict _assigned
+    cdef bytes _first, _end
+    cdef bint _has_none
+
+    @cython.locals(first=bytes, last=bytes)
+    cdef _set_range(self, low, high, tuple equal)
+    @cython.locals(steps=list, kinds=bytes, prefix=bytes, parts=tuple, at=Py_ssize_t, key=bytes)
+    cdef bytes _bound(self, tuple equal, given)
+    cpdef fetch(self, str name)
+    @cython.locals(entries=list)
+    cpdef list names(self, bint reverse, limit, offset)
+    @cython.locals(own=OwnChanges, layer=OwnLayer, found=list, some=list, wanted=Py_ssize_t)
+    cdef list _entries(self, bint reverse, Py_ssize_t limit)
+    @cython.locals(table=StoredDict, found=list, due_count=Py_ssize_t, removed=set)
+    cdef list _existing(self, list entries, OwnChanges own, OwnLayer layer)
+    @cython.locals(own=OwnChanges, layer=OwnLayer)
+    cpdef count(self)
+    cdef _count_unfiltered(self)

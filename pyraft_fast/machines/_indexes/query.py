@@ -1,0 +1,218 @@
+# cython: binding=False
+"""One query of an index: its range, and the entries in it as the running command sees them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._native._index import SortedEntries, name_in, sort_key
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._indexes.entries import count_equal, read_cursor, write_cursor
+from pyraft_fast.machines._indexes.layers import TOP, EntrySet, rest_of, take
+from pyraft_fast.machines._indexes.own_changes import OwnChanges, OwnLayer
+
+if TYPE_CHECKING:
+    from pyraft_fast.machines._indexes.indexer import Entries, Indexer
+
+SCAN_ITEMS_MAX: Final = 1000  # that one page passes to `where`, unless its limit is higher
+FILTERED_ENTRIES_MIN: Final = 16  # taken at a time, after some were filtered out
+
+
+class Query:
+    """The entries between two bounds. `equal` is a subscript, whose fields come before them."""
+
+    def __init__(
+        self, indexer: Indexer, order: Entries, low: Any, high: Any, equal: tuple[Any, ...]
+    ) -> None:
+        self._indexer, self._order = indexer, order
+        table = self._table = indexer.table
+        table.walk()
+        if not indexer.is_ready or table.transaction.walk_max:
+            indexer.prepare(order)
+        self._has_none = bool(equal)
+        self._own: OwnChanges | None = None
+        self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
+        self._assigned: dict[str, Any] | None = None  # by name, if another dict replaces the table
+        self._source: EntrySet = order.sorted if table.overlay is None else indexer.staged(order)
+        self._set_range(low, high, equal)
+        if order.gaps:
+            indexer.check_gaps(order, self._first, self._end, len(equal) + count_equal(low, high))
+        assignments = table.transaction.assignments
+        if assignments is not None and assignments.value_of(table) is not table:
+            self._use_assigned(assignments.value_of(table))
+        elif table.follower is not None or table.held or table.changes or table.has_due():
+            if table.follower is None:
+                table.follower = OwnChanges(indexer)
+            self._own = own = table.follower
+            self._source = self._layer = own.layer_of(order, self._source)
+
+    def _set_range(self, low: Any, high: Any, equal: tuple[Any, ...]) -> None:
+        first = self._bound(equal, low)
+        last = first if high is low else self._bound(equal, high)
+        if first is None or last is None:
+            if self._has_none or self._source.count(b"", TOP):
+                fields = " and ".join(self._order.layout.fields) or "its values"
+                raise TypeError(f"the bound of an index over {fields} has another type")
+            first, last = first or b"", last or b""
+        if last.startswith(first):  # None sorts first, but "due until noon" does not mean "never"
+            first = last[: len(first) + 1]
+        self._first, self._end = first, last + TOP
+
+    def _bound(self, equal: tuple[Any, ...], given: Any) -> bytes | None:
+        """The sort keys of a subscript, and of a bound for the next fields up to its first None.
+
+        Returns None if they have other types than the fields.
+        """
+        layout = self._order.layout
+        steps, kinds = layout.steps, layout.kinds
+        prefix, parts = b"", equal + (tuple(given) if isinstance(given, tuple) else (given,))
+        if not steps and parts != (None,):
+            raise TypeError("an index by key takes no value or range; look the key up in its dict")
+        for at in range(min(len(parts), len(steps))):
+            part = parts[at]
+            if part is None and at >= len(equal):
+                break
+            if part != part:
+                raise CommandError("NaN cannot be a bound of an index")
+            _, _, convert, kept = steps[at]
+            key = sort_key(part if type(part) in kept else convert(part))
+            if key[0] != kinds[at] and part is not None:
+                return None
+            prefix += key
+        return prefix
+
+    def _use_assigned(self, assigned: Any) -> None:
+        """Sort the items of an ordinary dict. It reports no changes, so each query does that."""
+        indexer, entries = self._indexer, SortedEntries()
+        self._assigned = {self._table.name_of(key): value for key, value in assigned.items()}
+        for name, value in self._assigned.items():
+            part = indexer.indexed_part_of_copy(value)
+            for entry in indexer.entries_from(self._order, name, part):
+                entries.add(entry)
+        self._source = entries
+
+    def fetch(self, name: str) -> Any:
+        """The value of an item."""
+        return self._table.fetch(name) if self._assigned is None else self._assigned[name]
+
+    def item(self, name: str) -> tuple[Any, Any]:
+        """The key and the value of an item."""
+        return self._table.key_of(name), self.fetch(name)
+
+    def names(self, reverse: bool, limit: int | None, offset: int) -> list[str]:
+        """The names of up to `limit` items that follow the first `offset`."""
+        if limit is None:
+            limit = sys.maxsize
+        if limit < 0:
+            raise ValueError(f"a limit cannot be negative, as {limit} is")
+        if offset < 0:
+            raise ValueError(f"an offset cannot be negative, as {offset} is")
+        if offset:
+            entries = self._entries(reverse, min(limit + offset, sys.maxsize))[offset:]
+        else:
+            entries = self._entries(reverse, limit)
+        return [name_in(entry) for entry in entries]
+
+    def values(self, reverse: bool, limit: int | None, offset: int) -> list[Any]:
+        """The values of those items."""
+        return [self.fetch(name) for name in self.names(reverse, limit, offset)]
+
+    def keys(self, reverse: bool, limit: int | None, offset: int) -> list[Any]:
+        """The keys of those items."""
+        return [self._table.key_of(name) for name in self.names(reverse, limit, offset)]
+
+    def _entries(self, reverse: bool, limit: int) -> list[bytes]:
+        """The first entries of items that exist."""
+        own, layer, first, end = self._own, self._layer, self._first, self._end
+        if own is None or layer is None or not (layer.removed or layer.has_due):
+            return take(self._source, first, end, reverse, limit, self._has_none)
+        found: list[bytes] = []
+        wanted = limit
+        while True:
+            some = take(layer, first, end, reverse, wanted, self._has_none)
+            found += self._existing(some, own, layer)
+            if len(some) < wanted or len(found) >= limit:
+                return found[:limit]
+            first, end = rest_of(first, end, reverse, some[-1])
+            wanted = max(limit - len(found), FILTERED_ENTRIES_MIN)
+
+    def _existing(self, entries: list[bytes], own: OwnChanges, layer: OwnLayer) -> list[bytes]:
+        """Filter out removed and expired items, and keep later queries from meeting them again."""
+        table, found, due_count = self._table, [], 0
+        removed = set()
+        for entry in entries:
+            name = name_in(entry)
+            if name in layer.removed:
+                removed.add(name)
+            elif not layer.has_due or table.exists(name):
+                found.append(entry)
+            else:
+                due_count += 1
+        for name in removed:
+            own.hide_removed(self._order, layer, name)
+        if due_count:
+            own.hide_due(self._order, layer, due_count)
+        return found
+
+    def count(self) -> int:
+        """How many entries there are."""
+        own, layer = self._own, self._layer
+        if own is not None and layer is not None:
+            if layer.removed:
+                for name in list(layer.removed):
+                    own.hide_removed(self._order, layer, name)
+                layer.removed = set()  # a set that is emptied keeps its size
+            if layer.has_due:
+                own.hide_due(self._order, layer, self._count_unfiltered())
+            if layer.has_due:
+                return len(self._entries(False, sys.maxsize))
+        return self._count_unfiltered()
+
+    def _count_unfiltered(self) -> int:
+        count = self._source.count(self._first, self._end)
+        if self._has_none:
+            count += self._source.count(TOP + self._first, TOP + self._end)
+        return count
+
+    def page(
+        self, get: Callable[[str], Any], after: str | None, limit: int, reverse: bool,
+        where: Callable[[Any], object] | None,
+    ) -> tuple[list[Any], str | None]:  # fmt: skip
+        """The items that follow a cursor, and the next cursor. It names its item, so none tie."""
+        if limit < 1:
+            raise CommandError(f"a page needs a limit of at least 1, not {limit}")
+        if after:
+            try:
+                self._skip(read_cursor(after), reverse)
+            except (TypeError, ValueError, ArithmeticError):
+                raise CommandError(f"{after!r:.100} is not a cursor of this index") from None
+        scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)
+        entries, items = self._entries(reverse, scanned_max + 1), []
+        for scanned, entry in enumerate(entries, 1):
+            name = name_in(entry)
+            if where is None or where(self.fetch(name)):
+                items.append(get(name))
+            if (len(items) == limit or scanned == scanned_max) and scanned < len(entries):
+                return items, self._cursor(entry, name)
+        return items, None
+
+    def _cursor(self, entry: bytes, name: str) -> str:
+        indexer, table = self._indexer, self._table
+        is_own = self._layer is not None and name in self._layer.items
+        if is_own or self._assigned is not None:
+            part = indexer.indexed_part_of_copy(self.fetch(name))
+        elif table.overlay is not None and name in table.overlay.items:
+            part = indexer.part_of_stored(name, table.overlay.items[name])
+        else:
+            part = indexer.fields_of(name)
+        return write_cursor(self._order.layout.fields_in(entry, part), name)
+
+    def _skip(self, cursor: list[Any], reverse: bool) -> None:
+        *fields, name = cursor
+        entry = self._order.layout.place(fields) + self._indexer.end_of(name)
+        if reverse:
+            self._end = min(self._end, entry)
+        else:
+            self._first = max(self._first, entry + b"\0")

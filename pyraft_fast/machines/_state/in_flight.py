@@ -1,0 +1,82 @@
+# cython: binding=False
+"""The changes that the stage has computed and the node has not applied yet."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any, TypeAlias
+
+from pyraft_fast.machines._state.overlay import Overlay
+from pyraft_fast.machines._state.transaction import MachineTransaction
+
+# What one call has captured: the title, items, deadlines and removed names of each store.
+CallChanges: TypeAlias = list[Any]
+
+
+class InFlight:
+    """Keeps the overlays from one batch to the next, so that a call is added only once."""
+
+    def __init__(self, transaction: MachineTransaction) -> None:
+        self._transaction = transaction
+        self._overlays: dict[str, Overlay] = {}  # by title
+        self._calls: deque[CallChanges] = deque()  # that they hold, oldest first
+
+    def begin(self, batches: list[list[CallChanges]]) -> None:
+        """Let the following calls see the changes of these batches, oldest first.
+
+        Usually these are the calls that were added, except for the oldest, which have been applied.
+        Otherwise the stage has dropped some results, and the overlays are built anew.
+        """
+        is_continued = self._retire_applied(batches)
+        if not is_continued:
+            self._overlays = {}
+            self._calls.clear()
+        self._transaction.overlays = self._overlays
+        for title in list(self._overlays):
+            overlay = self._overlays[title]
+            if overlay.changed_by:
+                self._transaction.databases.enter(title)  # sets the store's clock
+                overlay.begin_batch()
+            else:
+                del self._overlays[title]
+        if not is_continued:
+            for batch in batches:
+                for call in batch:
+                    self.add(call)
+
+    def _retire_applied(self, batches: list[list[CallChanges]]) -> bool:
+        """Retire the calls that come before these batches. Returns False if the rest differs."""
+        count, first, last = 0, None, None
+        for batch in batches:
+            if batch:
+                if first is None:
+                    first = batch[0]
+                last = batch[-1]
+                count += len(batch)
+        calls = self._calls
+        if not 0 < count <= len(calls):
+            return False
+        if calls[-1] is not last or calls[len(calls) - count] is not first:
+            return False
+        while len(calls) > count:
+            for title, items, deadlines, _ in calls.popleft():
+                overlay = self._overlays[title]
+                overlay.retire(items, deadlines)
+        return True
+
+    def add(self, call: CallChanges) -> None:
+        """Show a call's changes to the calls that follow it."""
+        if call:
+            self._calls.append(call)  # first, so that `begin` notices if we are interrupted
+            for title, items, deadlines, removed in call:
+                self._transaction.overlay_of(title).add(items, deadlines, removed)
+
+    def end(self) -> tuple[bool, int]:
+        """Hide the changes again. See `Executor.end` for the result."""
+        self._transaction.overlays = None
+        is_timed, until_ms = False, 0
+        for overlay in self._overlays.values():
+            is_timed = is_timed or overlay.is_timed
+            if overlay.until_ms:
+                until_ms = min(until_ms or overlay.until_ms, overlay.until_ms)
+        return is_timed, until_ms

@@ -1,0 +1,84 @@
+"""The number and order of a table's keys, as a command that changes them sees them.
+
+It follows each change, so `while self.jobs: self.jobs.popitem()` takes linear time.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterator
+from itertools import chain, islice, tee
+from typing import Any, Final
+
+EAGER_NAMES: Final = 32  # new names that a loop copies when it begins; the rest only if it goes on
+
+
+class KeyOrder:
+    """The stored keys that keep their position, and then the new ones.
+
+    A serial number counts the changes, so that a loop sees the keys as they were when it began.
+    """
+
+    def __init__(self, table: Any) -> None:
+        self._table = table
+        self._serial = 0
+        self._new: OrderedDict[str, int] = OrderedDict()  # with the serial at which each was added
+        self._lost: list[tuple[int, str]] = []  # the same for new names that were removed again
+        self._gone: dict[str, int] = {}  # the stored names that have lost their position, and when
+        self._stored: dict[bool, Iterator[str]] = {}  # from the first that is left, by direction
+        self._stored_count: int | None = None
+        changes = table.changes
+        for name in chain(table.removed, changes):
+            if (name in table.removed or changes[name] is None) and table.was_there(name):
+                self._gone[name] = 0
+        for name in {**changes, **table.held} if table.set_names else changes:
+            if name not in changes or changes[name] is not None:
+                self.put(name)
+
+    def put(self, name: str) -> None:
+        """The command has set an item."""
+        if name not in self._new and (name in self._gone or not self._table.was_there(name)):
+            self._serial += 1
+            self._new[name] = self._serial
+
+    def remove(self, name: str) -> None:
+        """The command has removed an item."""
+        self._serial += 1
+        if name in self._new:
+            self._lost.append((self._new.pop(name), name))
+        else:
+            self._gone.setdefault(name, self._serial)
+
+    def count(self) -> int:
+        """The number of items."""
+        if self._stored_count is None:
+            self._stored_count = self._table.count_stored()
+        return self._stored_count - len(self._gone) + len(self._new)
+
+    def names(self, backwards: bool) -> Iterator[str]:
+        """The names of all items as of this moment, oldest first."""
+        old, new = self._old_names(backwards), self._new_names(backwards)
+        return chain(new, old) if backwards else chain(old, new)
+
+    def _old_names(self, backwards: bool) -> Iterator[str]:
+        gone, serial = self._gone, self._serial
+        names = self._stored.get(backwards) or self._table.stored_names(backwards)
+        names, ahead = tee(names)
+        for name in ahead:
+            if name not in gone:
+                break
+            next(names)  # no later loop has to skip it again
+        self._stored[backwards], names = tee(names)
+        return (name for name in names if name not in gone or gone[name] > serial)
+
+    def _new_names(self, backwards: bool) -> Iterator[str]:
+        first = [*islice(reversed(self._new) if backwards else self._new, EAGER_NAMES)]
+        if len(first) == len(self._new):
+            return iter(first)
+        return chain(first, self._other_new_names(backwards, self._serial, len(self._lost)))
+
+    def _other_new_names(self, backwards: bool, serial: int, lost_count: int) -> Iterator[str]:
+        """The rest of the new names, as they were at an earlier moment."""
+        known = [(added, name) for name, added in self._new.items()] + self._lost[lost_count:]
+        names = [name for added, name in sorted(known, reverse=backwards) if added <= serial]
+        yield from names[EAGER_NAMES:]

@@ -1,0 +1,7 @@
+cdef class View:
+    cdef public object table, _steps
+    cdef public bint _is_started
+    cdef set _missed
+
+    cpdef _refresh(self, names)
+    cpdef update(self, names)
