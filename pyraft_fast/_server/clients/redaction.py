@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
 
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY
 
 REDACTED: Final = "(redacted)"
+ITEMS_SHOWN: Final = 10  # of a list among the arguments of a machine's command
 SECRETS: Final = {setting.config for setting in SETTINGS.values() if setting.secret}
 _SECRET: Final = re.compile("pass|auth|secret")  # catches misspelled settings, too
 _PLAIN: Final = re.compile(r"[ !#-\[\]-~]*")  # no quote, no backslash, no control character
@@ -19,11 +22,11 @@ _FORMS: Final = [
 ]
 
 
-def without_secrets(words: Words) -> list[str]:
+def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[str]:
     """Convert the words to strings, and redact passwords."""
     if words and words[0] == GROUPS_ENTRY and isinstance(words[-1], bytes):  # it may hold users
         words = [*words[:-1], REDACTED]
-    texts = [str(word) for word in words]
+    texts = [text_of(word) for word in words]
     name = texts[0].lower() if texts else ""
     if name == "auth":
         return [texts[0], *[REDACTED] * (len(texts) - 1)]
@@ -41,18 +44,26 @@ def without_secrets(words: Words) -> list[str]:
 
 def shortened(words: Words, words_max: int, length_max: int) -> list[str]:
     """Redact a command, and limit the number and length of its words as Redis does."""
+    cut = partial(_beginning, length_max=length_max)
     left = len(words) - words_max
-    if left > 0:
-        kept = without_secrets(words[: words_max - 1])
-        more = [f"... ({left + 1} more arguments)"]
-    else:
-        kept, more = without_secrets(words), []
-    return [
-        word
-        if len(word) <= length_max
-        else f"{word[:length_max]}... ({len(word) - length_max} more bytes)"
-        for word in kept
-    ] + more
+    if left <= 0:
+        return without_secrets(words, cut)
+    return [*without_secrets(words[: words_max - 1], cut), f"... ({left + 1} more arguments)"]
+
+
+def _beginning(word: Any, length_max: int) -> str:
+    """The text of a word, cut short.
+
+    The rest of a large argument is never formatted, which took a quarter of an import's time.
+    """
+    if isinstance(word, bytes) and len(word) > length_max:
+        return f"{word[:length_max]!r}... ({len(word) - length_max} more bytes)"
+    if isinstance(word, list) and len(word) > ITEMS_SHOWN:
+        return f"{str(word[:ITEMS_SHOWN])[:length_max]}... ({len(word)} items)"
+    text = str(word)
+    if len(text) <= length_max:
+        return text
+    return f"{text[:length_max]}... ({len(text) - length_max} more bytes)"
 
 
 def quoted(text: str) -> str:

@@ -52,6 +52,8 @@ def test_passwords_are_not_shown(words: list[Any], shown: list[str]) -> None:
 
 def test_long_commands_are_shortened_as_redis_does() -> None:
     assert shortened(["set", "k", "x" * 10], 3, 4) == ["set", "k", "xxxx... (6 more bytes)"]
+    assert shortened([b"x" * 10], 3, 4) == ["b'xxxx'... (6 more bytes)"]
+    assert shortened([[*range(50)]], 3, 4) == ["[0, ... (50 items)"]
     assert shortened(["a", "b", "c", "d"], 3, 9) == ["a", "b", "... (2 more arguments)"]
     assert shortened(["config", "set", "requirepass", "p", "x", "y"], 5, 20)[3] == "(redacted)"
 
