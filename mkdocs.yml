@@ -66,6 +66,8 @@ nav:
       - ready.md
       - testing-programs.md
       - changing.md
+      - large-jobs.md
+      - migrations.md
       - applications.md
       - zookeeper.md
   - Operate:
@@ -76,6 +78,7 @@ nav:
       - deployment.md
       - backup.md
       - archive.md
+      - erasing.md
       - security.md
       - users.md
       - monitoring.md

@@ -39,6 +39,7 @@ async def ship(node, token):
 
 
 node = raft.make_default_node(variable="NODE", machines=[Orders], leader_tasks=[ship])
+node.config_set("raft-read-timeout", "5")  # a read that runs away must not hold up the server
 app = FastAPI(lifespan=node.lifespan)
 app.put("/orders/{id}")(node[Orders].add)
 app.get("/orders/{id}")(node[Orders].is_shipped)

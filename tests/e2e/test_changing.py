@@ -1,4 +1,4 @@
-"""The wallet example lives through releases that change its models."""
+"""A wallet lives through releases that change its models."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import WAIT_SECONDS, eventually, free_port
-from tests.e2e.web_servers import ENVIRONMENT, EXAMPLES, WebServer
+from tests.e2e.web_servers import ENVIRONMENT, WALLET, WebServer
 
-FIRST = (EXAMPLES / "fastapi-wallet" / "ledger.py").read_text()
+FIRST = (WALLET / "ledger.py").read_text()
 FIRST = FIRST.replace("Page, Timers", "Page, Stored, Timers")
 GUESSED = FIRST.replace("    account: str", "    payer: str").replace("hold.account", "hold.payer")
 RENAMED = GUESSED.replace(
@@ -45,7 +45,7 @@ class Wallet(WebServer):
     """A server with a folder of its own, so that it can have another release."""
 
     def __init__(self, folder: Path, nid: str) -> None:
-        shutil.copytree(EXAMPLES / "fastapi-wallet", folder / nid)
+        shutil.copytree(WALLET, folder / nid)
         super().__init__(folder / nid, "-B -m uvicorn wallet:app --port PORT", nid)
         self.http_port, self.peers = free_port(), ""
         self.lock = threading.Lock()  # a load balancer sends nothing while it is replaced

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -20,6 +21,7 @@ from tests.support.manual import DOCS
 GUIDES = [
     "background.md", "calls.md", "client.md", "configuration.md", "from-pyraft.md", "handlers.md",
     "machines.md", "programs.md", "ready.md", "sharding.md", "values.md", "web.md",
+    "applications.md", "changing.md", "large-jobs.md", "migrations.md", "timers.md",
 ]  # fmt: skip
 SAVE = r"Save\sthis\sas\s`(?P<name>\S+)`(?P<remark>.*?)```\w+\n(?P<text>.*?)```"
 TAKE = r"Take\s`(?P<taken>\S+)`\sfrom\s\[.*?\]\((?P<source>\S+)\)"
@@ -101,6 +103,14 @@ def test_a_guide_prints_what_it_shows(page: str, reader: Reader) -> None:
     assert any(step["session"] for step in steps), "the page shows no output"
     for step in steps:
         reader.follow(step)
+
+
+@pytest.mark.long
+def test_the_blog_example_prints_what_its_readme_shows(reader: Reader) -> None:
+    shutil.copytree(ROOT / "examples" / "conduit", reader.folder, dirs_exist_ok=True)
+    start, session = STEP.finditer((reader.folder / "README.md").read_text())
+    reader.follow(start)
+    reader.follow(session)
 
 
 def test_members_come_and_go_as_the_page_on_operations_says(reader: Reader) -> None:

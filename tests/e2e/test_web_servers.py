@@ -26,7 +26,7 @@ from tests.e2e.cluster import (
     children_of,
     eventually,
 )
-from tests.e2e.web_servers import ENVIRONMENT, EXAMPLES, NO_ANSWER, WebServer
+from tests.e2e.web_servers import ENVIRONMENT, EXAMPLES, NO_ANSWER, WALLET, WebServer
 
 GUNICORN_HOOKS = """
 def post_worker_init(worker):
@@ -47,7 +47,7 @@ def serve(tmp_path: Path) -> Iterator[Serve]:
     """Makes servers for a copy of an example, which tests may edit."""
     made: list[WebServer] = []
 
-    def make(example: str, command: str, nid: str = "1") -> WebServer:
+    def make(example: str | Path, command: str, nid: str = "1") -> WebServer:
         if (EXAMPLES / example).is_dir():
             shutil.copytree(EXAMPLES / example, tmp_path, dirs_exist_ok=True)
         else:
@@ -63,7 +63,7 @@ def serve(tmp_path: Path) -> Iterator[Serve]:
 
 @pytest.mark.parametrize(
     ("project", "command"),
-    [("fastapi-wallet", "-m pytest -q"), ("django-polls", "manage.py test")],
+    [("conduit", "-m pytest -q"), ("django-polls", "manage.py test")],
 )
 def test_a_project_passes_its_own_tests_without_the_variable(
     project: str, command: str, tmp_path: Path
@@ -214,7 +214,7 @@ class Load:
 @pytest.mark.long
 def test_the_wallet_loses_and_doubles_nothing_when_workers_and_the_leader_die(serve: Serve) -> None:
     command = "-m uvicorn wallet:app --workers 2 --port PORT --no-access-log"
-    servers = {nid: serve("fastapi-wallet", command, nid) for nid in "123"}
+    servers = {nid: serve(WALLET, command, nid) for nid in "123"}
     members = "-e " + ",".join(f"{nid}/127.0.0.1:{one.node_port}" for nid, one in servers.items())
     for server in servers.values():
         server.start(members)
@@ -295,7 +295,7 @@ EDITS = [  # each release edits the one before it
 @pytest.mark.long
 def test_three_releases_of_the_wallet_are_deployed_and_taken_back_under_load(serve: Serve) -> None:
     command = "-m uvicorn wallet:app --port PORT --no-access-log"
-    servers = [serve("fastapi-wallet", command, nid) for nid in "123"]
+    servers = [serve(WALLET, command, nid) for nid in "123"]
     members = "-e " + ",".join(f"{one.nid}/127.0.0.1:{one.node_port}" for one in servers)
     ledger, releases = servers[0].folder / "ledger.py", []
     for edits in EDITS:

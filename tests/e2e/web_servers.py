@@ -23,6 +23,7 @@ from tests.e2e.cluster import (
 )
 
 EXAMPLES = ROOT / "examples"
+WALLET = ROOT / "tests" / "e2e" / "wallet"  # a FastAPI project whose money must add up
 ENVIRONMENT = {**{k: v for k, v in os.environ.items() if k != "NODE"}, "PYTHONPATH": str(ROOT)}
 NO_ANSWER = (OSError, http.client.HTTPException)
 
@@ -50,16 +51,19 @@ class WebServer:
                 env={**ENVIRONMENT, "NODE": flags, "HOME": str(self.folder)},
             )  # fmt: skip
 
-    def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+    def ask(self, method: str, path: str, body: Any = None, token: str = "") -> tuple[int, Any]:
         """Send a form if `body` is a string, and otherwise JSON."""
         kind = "x-www-form-urlencoded" if isinstance(body, str) else "json"
         data = body if body is None or isinstance(body, str) else json.dumps(body)
+        headers = {"Content-Type": f"application/{kind}"}
+        if token:
+            headers["Authorization"] = f"Token {token}"
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=WAIT_SECONDS)
         with contextlib.closing(connection):
-            connection.request(method, path, data, {"Content-Type": f"application/{kind}"})
+            connection.request(method, path, data, headers)
             response = connection.getresponse()
             text, is_json = response.read().decode(), "json" in response.headers["Content-Type"]
-            return response.status, json.loads(text) if is_json else text.strip()
+            return response.status, json.loads(text) if is_json and text else text.strip()
 
     def wait_for(self, path: str, status: int) -> None:
         def answers() -> bool:

@@ -46,4 +46,5 @@ class Polls(Machine):
 
 
 node = raft.make_default_node(variable="NODE", machines=[Polls])
+node.config_set("raft-read-timeout", "5")  # a read that runs away must not hold up the server
 polls = node.retrying(10).sync[Polls]  # its calls outlast a failover, and take effect once

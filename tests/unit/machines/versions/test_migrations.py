@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib
 import random
-import re
 import sys
 from dataclasses import make_dataclass
 from pathlib import Path
@@ -18,7 +17,7 @@ from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.testing import Cluster
-from tests import ROOT
+from tests.support.manual import blocks
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch, text
 from tests.unit.machines.seats import First, Second, Third
@@ -181,12 +180,12 @@ def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> Non
 
 
 def test_the_releases_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = (ROOT / "docs" / "changing.md").read_text().partition("\n## Migrations")[2]
-    names = ("v1", "v2", "v3", "with_total")
-    for name, code in zip(names, re.findall(r"(?s)```python\n([^@].*?)```", page), strict=False):
+    names = ("v1", "v2", "with_total", "v3")
+    releases = [code for code in blocks("migrations.md", "python") if "class Seats" in code]
+    for name, code in zip(names, releases, strict=True):
         (tmp_path / f"{name}.py").write_text(code)
     monkeypatch.syspath_prepend(tmp_path)
-    v1, v2, v3, with_total = map(importlib.import_module, names)
+    v1, v2, with_total, v3 = map(importlib.import_module, names)
     try:
         with Cluster(v1.Seats) as cluster:
             cluster[v1.Seats].sell("a", 9.5, "ann")

@@ -1,4 +1,4 @@
-"""A wallet over HTTP. README.md says how to run it."""
+"""A wallet over HTTP, which the tests of web servers and rollouts run."""
 
 import os
 

@@ -1,0 +1,1 @@
+"""RealWorld's blogging API. README.md says how to run it."""

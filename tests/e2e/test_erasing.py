@@ -1,0 +1,82 @@
+"""The manual's recipe removes a deleted item from all files of a cluster that keeps serving."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast import Machine, raft, read, write
+from pyraft_fast.client import Client
+from tests.e2e.cluster import ROOT, Cluster, eventually, with_ports
+from tests.support.manual import blocks
+
+
+class People(Machine):
+    emails: dict[int, str]
+
+    @write
+    def add(self, id: int, email: str) -> str:
+        self.emails[id] = email
+        return email  # so that a stored answer has it too
+
+    @write
+    def remove(self, id: int) -> None:
+        del self.emails[id]
+
+    @read
+    def everyone(self) -> list[str]:
+        return [*self.emails.values()]
+
+
+@pytest.mark.long
+def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, 3, ["-m", __name__])
+    ports = dict(zip(("5010", "5020", "5030"), (node.port for node in cluster.nodes), strict=True))
+    replace_log, replace_backups = blocks("erasing.md", "sh")
+    (session,) = blocks("erasing.md", "console")
+    check, shown = session.removeprefix("$ ").split("\n", 1)
+    path = os.path.dirname(sys.executable) + os.pathsep + os.environ["PATH"]
+
+    def run(lines: str) -> str:
+        return subprocess.check_output(
+            ["bash", "-ec", with_ports(lines, ports)], cwd=tmp_path, text=True,
+            env={**os.environ, "PATH": path, "PYTHONPATH": str(ROOT)},
+        )  # fmt: skip
+
+    save_all = (
+        "for port in 5010 5020 5030; do redis-cli -p $port get x; redis-cli -p $port save; done"
+    )
+    try:
+        cluster.start()
+        with Client(cluster.nodes[0].addr) as client:
+            client[People].add(2, "bob@example.org")
+            client[People].add(1, "ann@example.org")
+            run(f"{save_all}; mkdir backups; pyraft-fast backup 127.0.0.1:5010 backups/old.backup")
+        with Client(cluster.nodes[0].addr) as client:  # closing a client drops its stored answers
+            client[People].remove(1)
+        places = {(Path(file).parent.name, Path(file).suffix) for file in run(check).split()}
+        assert places == {
+            *((node, kind) for node in ("n1", "n2", "n3") for kind in (".log", ".dat")),
+            ("backups", ".backup"),
+        }
+
+        run(replace_log)
+        run(replace_backups)
+        eventually(lambda: run(check) == shown, what=lambda: run(check))
+
+        assert "clean.backup" in run(check.replace("ann@", "bob@"))
+        for node in cluster.nodes:
+            node.kill()
+        cluster.start()
+        with Client(cluster.nodes[0].addr) as client:
+            assert client[People].everyone() == ["bob@example.org"]
+    finally:
+        cluster.cleanup()
+
+
+if __name__ == "__main__":
+    raise SystemExit(raft.make_default_node(machines=[People]).run())
