@@ -208,6 +208,10 @@ cdef inline int compare(const char *at, bytes entry) noexcept:
     return order or (size > other) - (size < other)
 
 
+cdef inline bint is_with_none(bytes entry) noexcept:
+    return <unsigned char>PyBytes_AS_STRING(entry)[0] == 0xFF
+
+
 cdef append(bytearray page, bytes entry):
     cdef uint32_t length = len(entry)
     cdef Py_ssize_t size = len(page)
@@ -228,6 +232,7 @@ cdef class SortedEntries:
     cdef list pages, counts
     cdef list deferred  # for each page, the entries that `merge` has yet to sort in
     cdef readonly Py_ssize_t size
+    cdef Py_ssize_t none_count  # of entries with a None, which most indexes lack
 
     def __init__(self):
         self.pages, self.counts = [b""], [0]  # only a sole page is ever empty
@@ -288,6 +293,7 @@ cdef class SortedEntries:
     cpdef add(self, bytes entry):
         """Add an entry, unless it is there."""
         if self.deferred:
+            self.none_count += is_with_none(entry)
             return append(self.deferred[self.page_of(entry)], entry)
         cdef Place place = self.find(entry)
         if place.is_equal:
@@ -312,32 +318,42 @@ cdef class SortedEntries:
         else:
             self.pages[place.page], self.counts[place.page] = page, count
         self.size += 1
+        self.none_count += is_with_none(entry)
 
-    def discard(self, bytes entry not None, /):
+    cpdef discard(self, bytes entry):
         """Remove an entry, if it is there."""
+        if entry is None:
+            raise TypeError("an entry is bytes, not None")
         cdef Place place = self.find(entry)
         if not place.is_equal:
             return
         cdef bytes old = self.pages[place.page]
-        page = old[: place.offset] + old[place.offset + 4 + len(entry) :]
+        cdef Py_ssize_t rest = place.offset + 4 + len(entry)
+        cdef bytes page = PyBytes_FromStringAndSize(NULL, len(old) - 4 - len(entry))
+        cdef char *to = PyBytes_AS_STRING(page)
+        memcpy(to, PyBytes_AS_STRING(old), place.offset)
+        memcpy(to + place.offset, PyBytes_AS_STRING(old) + rest, len(old) - rest)
         if page or len(self.pages) == 1:
             self.pages[place.page] = page
             self.counts[place.page] -= 1
         else:
             del self.pages[place.page], self.counts[place.page]
         self.size -= 1
+        self.none_count -= is_with_none(entry)
 
     def replace(self, list columns, tuple list_path, before, after, bytes end not None, /):
         """Follow an item from one value to another; see `prefixes`. `...` stands for no value."""
         gone, added = prefixes(columns, list_path, before), prefixes(columns, list_path, after)
         if gone != added:
             for prefix in gone:
-                self.discard(prefix + end)
+                self.discard(<bytes>prefix + end)
             for prefix in added:
                 self.add(<bytes>prefix + end)
 
     def count(self, bytes first not None, bytes end not None, /):
         """How many entries lie from `first` up to, but not including, `end`."""
+        if is_with_none(first) and not self.none_count:
+            return 0
         cdef Place low = self.find(first), high = self.find(end)
         if low.page > high.page:
             return 0
@@ -372,22 +388,32 @@ cdef class SortedEntries:
 
     def between(self, bytes first not None, bytes end not None, bint reverse, Py_ssize_t limit, /):
         """Up to `limit` of those entries, from the lowest on or from the highest."""
+        if is_with_none(first) and not self.none_count:
+            return []
         cdef Place low = self.find(first), high = self.find(end)
-        cdef Py_ssize_t number = high.page if reverse else low.page, at, stop, skipped
+        cdef Py_ssize_t number = high.page if reverse else low.page, at, stop, skipped, known
         cdef const char *start
-        cdef list found = [], some
+        cdef list found = []
         while low.page <= number <= high.page and len(found) < limit:
             page = self.pages[number]
-            start, some = PyBytes_AS_STRING(page), []
+            start, known = PyBytes_AS_STRING(page), len(found)
             at = low.offset if number == low.page else 0
             skipped = low.number if number == low.page else 0
             stop = high.number if number == high.page else self.counts[number]
             if reverse:
-                while stop - skipped > limit - len(found):
+                while stop - skipped > limit - known:
                     at, skipped = at + 4 + size_at(start + at), skipped + 1
-            for _ in range(min(stop - skipped, limit - len(found))):
-                some.append(start[at + 4 : at + 4 + size_at(start + at)])
+            for _ in range(min(stop - skipped, limit - known)):
+                found.append(start[at + 4 : at + 4 + size_at(start + at)])
                 at += 4 + size_at(start + at)
-            found.extend(reversed(some) if reverse else some)
+            if reverse:
+                reverse_from(found, known)
             number += -1 if reverse else 1
         return found
+
+
+cdef reverse_from(list items, Py_ssize_t low):
+    cdef Py_ssize_t high = len(items) - 1
+    while low < high:
+        items[low], items[high] = items[high], items[low]
+        low, high = low + 1, high - 1

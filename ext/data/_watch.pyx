@@ -33,8 +33,15 @@ cdef extern from "Python.h":
 cdef extern from *:
     """
     #define is_descriptor(one) (Py_TYPE(one)->tp_descr_get != NULL)
+    /* A number that no other dict has had, and that changes with the contents. 0 if unknown. */
+    #if PY_VERSION_HEX < 0x030C0000
+    #define version_of(dict) (((PyDictObject *) (dict))->ma_version_tag)
+    #else
+    #define version_of(dict) 0
+    #endif
     """
     bint is_descriptor(PyObject *)
+    uint64_t version_of(PyObject *)
 
 cdef enum:
     FIELD  # an attribute is still the same object
@@ -60,9 +67,9 @@ cdef struct Step:  # of a `Plan`
     Probe *probe
     PyObject *watched
     Py_ssize_t position  # of a field in its owner's `__dict__`, or -1
-    PyObject *owner  # these three spare us a look at the probe
-    PyObject *name
-    PyObject *expected
+    PyObject *name  # the very object that is its key there
+    PyObject **place  # of that dict in the owner; it never moves if dicts have versions
+    uint64_t version  # of that dict when the field was last compared, or 0
 
 cdef struct Comparison:
     PyObject *parts
@@ -238,51 +245,58 @@ cdef class Plan:
         for at in range(watched.size):
             probe = &watched.probes[at]
             if probe.indexes & indexes:
-                self.steps[self.size] = Step(
-                    probe, <PyObject *>watched, -1, probe.owner, probe.name, probe.expected
-                )
+                self.steps[self.size] = Step(probe, <PyObject *>watched, -1, NULL, NULL, 0)
                 if probe.kind == FIELD:
                     locate(&self.steps[self.size], watched.kept)
                 self.size += 1
         self.values += 1
 
     cdef find_changed(self, list found):
-        cdef PyObject *owner = NULL
-        cdef PyObject *attributes = NULL
-        cdef PyObject *name
-        cdef PyObject *field
         cdef Step *step
-        cdef Py_ssize_t at, position
+        cdef Py_ssize_t at
         for at in range(self.size):
             step = &self.steps[at]
-            position = step.position
-            if position >= 0:
-                if step.owner != owner:
-                    owner, attributes = step.owner, attributes_of(step.owner)
-                if attributes != NULL and PyDict_Next(<object>attributes, &position, &name, &field):
-                    if name == step.name and field == step.expected:
-                        continue
-            owner = NULL  # a descriptor may run any code
+            if step.version and step.place[0] != NULL and version_of(step.place[0]) == step.version:
+                continue
+            if step.position >= 0 and is_in_position(step):
+                continue
             if not (<Watched>step.watched).is_dropped and differs(step.probe):
                 found.append(<object>step.watched)
 
 
 cdef locate(Step *step, list kept):
     """Find a field's position in its owner's `__dict__`, which is quicker than its name."""
-    cdef PyObject *attributes = attributes_of(step.owner)
-    cdef PyObject *declared = _PyType_Lookup(Py_TYPE(step.owner), step.name)
+    cdef Probe *probe = step.probe
+    cdef PyObject *attributes = attributes_of(probe.owner)
+    cdef PyObject *declared = _PyType_Lookup(Py_TYPE(probe.owner), probe.name)
     cdef PyObject *name
     cdef PyObject *field
     cdef Py_ssize_t position = 0, following = 0
     if attributes == NULL or (declared != NULL and is_descriptor(declared)):
         return
     while PyDict_Next(<object>attributes, &following, &name, &field):
-        if field == step.expected and type(<object>name) is str:
-            if <object>name == <object>step.name:
+        if field == probe.expected and type(<object>name) is str:
+            if <object>name == <object>probe.name:
                 kept.append(<object>name)
                 step.position, step.name = position, name
                 return
         position = following
+
+
+cdef inline bint is_in_position(Step *step) noexcept:
+    """Whether a field is still the same object, in the same position."""
+    cdef PyObject *name
+    cdef PyObject *field
+    cdef Py_ssize_t position = step.position
+    cdef PyObject **place = _PyObject_GetDictPtr(step.probe.owner)
+    if place == NULL or place[0] == NULL:
+        return False
+    if not PyDict_Next(<object>place[0], &position, &name, &field):
+        return False
+    if name != step.name or field != step.probe.expected:
+        return False
+    step.place, step.version = place, version_of(place[0])
+    return True
 
 
 @cython.final

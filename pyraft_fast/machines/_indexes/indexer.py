@@ -77,7 +77,7 @@ class Indexer(View):
     def __init__(self, table: StoredDict) -> None:
         super().__init__(table)
         self.orders: list[Entries] = []
-        self.key_of = None if table.has_texts else table.names.key  # so that 9 comes before 10
+        self.key_of = None if table.has_texts else table.key_of  # so that 9 comes before 10
         self.is_ready = False  # `prepare` has nothing to do
         self.watched_fields: dict[str, Any] | None = None  # see `FieldWatch`
         self._layers: list[Layer] = []  # those of the indexes' changes in flight

@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._native._index cimport name_in, sort_key
 from pyraft_fast.machines._indexes.indexer cimport Indexer
 from pyraft_fast.machines._indexes.layers cimport rest_of, take
 from pyraft_fast.machines._indexes.own_changes cimport OwnChanges, OwnLayer

@@ -26,10 +26,10 @@ class Query:
     def __init__(
         self, indexer: Indexer, order: Entries, low: Any, high: Any, equal: tuple[Any, ...]
     ) -> None:
-        self._indexer, self._order = indexer, order
-        table = self._table = indexer.table
+        self._indexer, self._order, self._table = indexer, order, indexer.table
+        table = self._table  # which has a type in the .pxd
         table.walk()
-        if not indexer.is_ready or table.transaction.walk_max:
+        if not self._indexer.is_ready or table.transaction.walk_max:
             indexer.prepare(order)
         self._has_none = bool(equal)
         self._own: OwnChanges | None = None

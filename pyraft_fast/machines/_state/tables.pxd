@@ -37,10 +37,11 @@ cdef class StoredDict(StoreView):
     cdef public bint is_iterated, has_read_items
     cdef public bint has_warned
     cdef public set unstated, warned_commands
-    cdef public Py_ssize_t resizes
+    cdef public Py_ssize_t resizes, integer_parts
 
     @cython.locals(names=ValueType)
     cpdef str name_of(self, key)
+    cdef bint _is_integer_tuple(self, key) except -1
     cpdef str find_name(self, key)
     cpdef key_of(self, str name)
     cpdef check_write(self, str name)

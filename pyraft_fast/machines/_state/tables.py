@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, get_args, get_origin
 
 import msgspec
 from msgspec.inspect import AnyType, StrType
@@ -41,6 +41,7 @@ logger = get_logger(__name__)
 
 NONE: Final = object()  # in place of an argument that was not given
 EXPIRY_SECONDS_MAX: Final = 10**15  # deadlines are signed 64-bit milliseconds
+INTEGERS_IN: Final = msgspec.json.Decoder(tuple[int, ...]).decode
 
 
 def fields_of(machine: Any) -> StoredFields:
@@ -120,6 +121,8 @@ class StoredDict(StoreView):
         self.names = names
         self.form = self.value_codec = form
         self.has_texts = names.kind is str  # for keys
+        # For keys such as (user, article), which are common enough to have a short way.
+        self.integer_parts = _count_integer_parts(names)
         self.loses_numbers = (
             bool(names.traits.kinds & {StrType, AnyType}) and not names.traits.has_parts
         )
@@ -170,6 +173,8 @@ class StoredDict(StoreView):
         """The string under which a key is stored."""
         if type(key) is str and self.has_texts:
             return key
+        if self._is_integer_tuple(key):
+            return msgspec.json.encode(key).decode()
         names = self.names
         if type(key) is not names.kind and self.transaction.level >= EXACT_VALUES:
             key = standard(key)
@@ -183,9 +188,19 @@ class StoredDict(StoreView):
             return self.spellings.find(key, name)
         return name
 
+    def _is_integer_tuple(self, key: Any) -> bool:
+        if not self.integer_parts or type(key) is not tuple or len(key) != self.integer_parts:
+            return False
+        for part in key:  # noqa: SIM110  # a compiled method cannot have a generator
+            if type(part) is not int:
+                return False
+        return True
+
     def find_name(self, key: Any) -> str | None:
         """The same for a lookup. None for a key that equals none of this type, such as None."""
         kind = self.names.kind
+        if self._is_integer_tuple(key):
+            return self.name_of(key)
         if type(key) is tuple and not self.names.root.fits(key):
             return self.name_of(_with_integers(key))
         if type(key) is kind or not self.names.is_simple:
@@ -200,6 +215,13 @@ class StoredDict(StoreView):
 
     def key_of(self, name: str) -> Any:
         """The key that is stored under a name."""
+        if self.integer_parts:
+            try:
+                key = INTEGERS_IN(name)
+                if len(key) == self.integer_parts:
+                    return key
+            except msgspec.DecodeError:
+                pass  # another release has stored it, and the general way says what is wrong
         return name if self.has_texts else self.names.key(name)
 
     def has(self, name: str) -> bool:
@@ -527,6 +549,13 @@ class StoredDict(StoreView):
 
 
 Table.register(StoredDict)
+
+
+def _count_integer_parts(names: ValueType) -> int:
+    """2 for keys of the type `tuple[int, int]`, and so on. 0 for all other types."""
+    parts = get_args(names.kind)
+    is_plain = get_origin(names.kind) is tuple and not names.has_limits
+    return len(parts) if is_plain and all(part is int for part in parts) else 0
 
 
 def _with_integers(key: Any) -> Any:

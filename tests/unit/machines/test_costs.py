@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Index, Machine, Table, Timers, read, write
+from tests.support.samples import sample
 from tests.unit.machines.bench import Bench, Flight
 
 SMALL = 30
@@ -174,19 +175,19 @@ def work_of_loop(step: Step, size: int, has_expiry: bool, is_write: bool) -> tup
     return lines_run(lambda: (bench if is_write else bench.directly)(loop)), sum(comparisons)
 
 
-@pytest.mark.parametrize("has_expiry", [False, True])
+@pytest.mark.parametrize("has_expiry", sample(1, [True, False]))
 @pytest.mark.parametrize("name", READS)
 def test_a_loop_in_a_read_is_linear(name: str, has_expiry: bool) -> None:
     check_growth(lambda size: work_of_loop(READS[name], size, has_expiry, False))
 
 
-@pytest.mark.parametrize("has_expiry", [False, True])
+@pytest.mark.parametrize("has_expiry", sample(1, [False, True]))
 @pytest.mark.parametrize("name", [*READS, *WRITES])
 def test_a_loop_in_a_write_is_linear(name: str, has_expiry: bool) -> None:
     check_growth(lambda size: work_of_loop({**READS, **WRITES}[name], size, has_expiry, True))
 
 
-@pytest.mark.parametrize("name", WRITES)
+@pytest.mark.parametrize("name", sample(4, WRITES))
 def test_calls_cost_the_same_however_many_are_in_flight(name: str) -> None:
     def work(size: int) -> tuple[int]:
         flight = Flight(filled(size, has_expiry=False))

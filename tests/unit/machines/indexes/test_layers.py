@@ -203,3 +203,24 @@ def test_a_loop_sees_the_keys_as_they_were_when_it_began(backwards: bool) -> Non
     run = Bench(machine({"t": dict[int, int]}))
     run(lambda m: m.t.update(dict.fromkeys(range(50), 1)))
     assert run(loop) == sorted(range(150), reverse=backwards)
+
+
+@pytest.mark.parametrize("kind", [Depot, WeighedDepot, CheckedDepot])
+@pytest.mark.parametrize("queries", [0, 10, 70])
+def test_an_index_sees_a_change_to_a_value_that_was_kept_for_long(kind: Any, queries: int) -> None:
+    def change(m: Any) -> None:
+        m.by_rank.count(), m.parts[9]
+        for number, pick in enumerate([vars, lambda one: one.place, lambda one: one.tags, id]):
+            thing = m.parts[0] if pick is id else pick(m.parts[0])
+            for name in kind.INDEXES * queries:
+                getattr(m, name).count()
+            for step in (1, 3, 2):
+                _change(thing, 10 * number + step)
+                for name in kind.INDEXES:
+                    index = getattr(m, name)
+                    ranks = [rank for rank in range(100) if 0 in index[rank].keys()]  # noqa: SIM118
+                    assert {*ranks} == fields_of(m.parts.held["0"], name)  # without fetching it
+
+    run = Bench(kind)
+    run(lambda m: m.parts.update({key: kind.KIND(rank=99, place=Place(0)) for key in (0, 9)}))
+    run(change)

@@ -1,0 +1,4 @@
+"""The C interface of _index for other compiled modules."""
+
+cpdef bytes sort_key(value)
+cpdef str name_in(bytes entry)
