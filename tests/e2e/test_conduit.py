@@ -153,6 +153,8 @@ def servers(tmp_path: Path) -> Iterator[list[Server]]:
             first.folder, sys.executable, "-B", "load.py", data, f"127.0.0.1:{first.node_port}"
         )
         assert "articles: 2,000 rows, 100%" in shown
+        with connect(first.node_port) as client:
+            assert client.config_get("raft-read-timeout") == {"raft-read-timeout": "5"}
         yield servers
     finally:
         for server in servers:
@@ -198,6 +200,7 @@ def test_no_request_fails_while_the_bodies_move_and_the_leader_is_killed(
     for user in users:
         user.result()
 
+    assert not any("which is no write" in server.output.read_text() for server in servers)
     for bodies in traffic.bodies:
         for slug, body in bodies.items():
             traffic.check(slug, body)

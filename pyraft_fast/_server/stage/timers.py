@@ -60,9 +60,10 @@ class TimerDriver:
         with self._host.data_lock:
             orphans = self._machines.orphaned_timers()
             self.counts = self._machines.timer_counts()
-        for name in orphans.keys() - self._warned:
-            self._host.log_warn(orphans[name])
-        self._warned = {*orphans}
+        if self._leads or may_step_in:  # a node that replays its log sees timers that have long run
+            for name in orphans.keys() - self._warned:
+                self._host.log_warn(orphans[name])
+            self._warned = {*orphans}
         if self._leads:
             self._changed()  # the data may have been replaced, or their index completed
         elif may_step_in and not self._unanswered:

@@ -349,6 +349,8 @@ def test_a_release_without_the_command_is_told_and_keeps_the_timer(
 ) -> None:
     cluster[Desk].plan("a", 60)
     cluster.upgrade(Smaller)
+    cluster._replicas[1].timers.second_passed(False)  # as while it catches up
+    assert "which is no write" not in caplog.text
     cluster._replicas[1].timers.second_passed(True)
     assert "desk.timers has 1 waiting for 'ring', which is no write of this program" in caplog.text
     cluster.pass_time(60.5)
