@@ -1,6 +1,7 @@
 # Records: header, checksum, commands. Included by _entry.pyx.
 
 HEADER_SIZE = HEADER_BYTES
+ANY_SENDER = 1 << 32  # in place of an incarnation, in an entry with batches from several nodes
 
 KIND_NOTHING = 0  # no record: zeroed file, end of the log
 KIND_NOOP = 1  # a term starts

@@ -24,6 +24,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyraft_fast._native._entry import (
+    ANY_SENDER,
     KIND_COMMANDS,
     KIND_READ,
     KIND_READ_FAILED,
@@ -198,6 +199,7 @@ class Publisher:
             or (self.has_waiters and head.count < CROWD_MIN)
             or head.kind != KIND_COMMANDS
             or head.incarnation == self._incarnation
+            or head.incarnation == ANY_SENDER
             or head.index <= self._awaited
         )
 

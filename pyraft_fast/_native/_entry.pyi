@@ -11,6 +11,7 @@ __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 HEADER_SIZE: Final[int]
 SNAPSHOT_ITEM_BYTES_MAX: Final[int]
 CRC32C_HARDWARE: Final[bool]
+ANY_SENDER: Final[int]
 
 KIND_NOTHING: Final[int]
 KIND_NOOP: Final[int]

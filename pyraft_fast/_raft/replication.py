@@ -12,6 +12,7 @@ leader that has not heard from a majority for an election timeout steps down (th
 from __future__ import annotations
 
 from pyraft_fast._limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
+from pyraft_fast._native._entry import ANY_SENDER
 from pyraft_fast._native._quorum import commit_index
 from pyraft_fast._native._wire import Message
 from pyraft_fast._raft import transfer
@@ -156,7 +157,7 @@ def expect(raft: RaftState, incarnation: int, index: int) -> None:
     leader a message and a busy follower a turn.
     """
     for peer in raft.peers:
-        if peer.incarnation == incarnation:
+        if incarnation == peer.incarnation or incarnation == ANY_SENDER:
             peer.awaits = index
 
 

@@ -44,6 +44,7 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
         "test_a_dead_node_catches_up_from_the_tail",
         "test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
     ],
+    "tests/sim/scenarios/test_change_sets.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_computed.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_distance.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_fatal_errors.py": [

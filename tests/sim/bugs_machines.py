@@ -81,6 +81,16 @@ MACHINES: Final[list[Bug]] = [
         (_FITS, "header.parts and header.parts !=", "False and header.parts !="),
     ),
     bug(
+        "session-set-back",
+        "a change set uses up a number that its session has passed",
+        ("_server.apply.change_set:ChangeSet.has_new_numbers", "return False", "pass"),
+    ),
+    bug(
+        "half-a-change-set",
+        "a change set takes effect although one of its batches has been applied",
+        ("_server.apply.sessions:Sessions.judge_all", "!= FRESH", "in (GAP, STALE)"),
+    ),
+    bug(
         "hung-write-runs-again",
         "a write whose caller has timed out is started on the next leader too",
         ("_server.writes.propose:Proposer._for_stage", "batch.ops is None", "False"),

@@ -12,9 +12,9 @@ _GATE: Final = "_server.reads.queue:ReadQueue."
 _JUDGE: Final = "_server.apply.sessions:Sessions.judge"
 _OWN: Final = (
     f"{_APPLIER}_own",
-    "head.start == self._proposer.start",
-    "head.start == self._proposer.start"
-    " and [b.number for b in list(self._proposer._sent)[:1]] == [head.batch]",
+    "start == self._proposer.start",
+    "start == self._proposer.start"
+    " and [b.number for b in list(self._proposer._sent)[:1]] == [batch]",
 )  # keeps a duplicate of the node's own batch from tripping the check on batch order
 
 SESSIONS: Final[list[Bug]] = [

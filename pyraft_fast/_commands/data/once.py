@@ -82,10 +82,24 @@ class Once:
         self._agreement: Any = None  # the agreement for which `_known` is valid
         store.changes.on_expired[SESSIONS] = self._expired
 
+    def now_ms(self) -> int:
+        """The time by which writes are judged."""
+        return self._store.now_ms
+
     def run(self, context: Context, words: Words) -> object:
         """Apply a logged write, or return its stored answer. Raises RaftException."""
         answer = self.admit(words)
-        return self._run(context, words) if answer is None else answer
+        if answer is not None:
+            return answer
+        name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
+        value = self._execute(context, words[WRAPPED_AT:])
+        if isinstance(value, Wait):
+            return again(value, words, self._store.now_ms)
+        if isinstance(value, SURELY_NOT):
+            return value
+        if context.store is not self._store:  # see `record`; each database has its own waiters
+            context.store.tracker.touch((NAME, name))
+        return self.record(name, number, until_ms, value)
 
     def admit(self, words: Words) -> dict[str, object] | None:
         """Like `find`, with all other reasons for which the write would not run now."""
@@ -108,19 +122,13 @@ class Once:
             )
         return None
 
-    def _run(self, context: Context, words: Words) -> object:
-        name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
-        now_ms, sessions = self._store.now_ms, self._sessions
-        value = self._execute(context, words[WRAPPED_AT:])
-        if isinstance(value, Wait):
-            return again(value, words, now_ms)
-        if isinstance(value, SURELY_NOT):
-            return value
+    def record(self, name: str, number: int, until_ms: int, value: object) -> object:
+        """Record that a write has used up its number, and return the reply for its answer."""
         if self._databases.is_digesting:
             self._databases.change(SESSIONS, NAME, partial(_record, name, number, until_ms))
         else:
-            _record(name, number, until_ms, sessions)
-        context.store.tracker.touch((NAME, name))  # a retry may be blocked on another node
+            _record(name, number, until_ms, self._sessions)
+        self._store.tracker.touch((NAME, name))  # a retry may be blocked on another node
         encoded = _encoded(value)
         self._keep(name, encoded)
         if not isinstance(value, RaftException):
@@ -133,16 +141,20 @@ class Once:
                 del self._details[next(iter(self._details))]
         return {"bypass": Failure.of(encoded, details, value)}
 
+    def newest(self, name: str, time_ms: int) -> int:
+        """The number of a session's latest write, or 0 if the session is unknown at that time."""
+        if self._sessions.deadlines.get(name, 0) <= time_ms:
+            return 0
+        return self._sessions.data.get(name) or 0
+
     def find(self, name: str, number: int, until_ms: int) -> dict[str, object] | None:
         """Return the stored answer of a repeated write, or None if the write may run now.
 
         Raises TooLate or Forgotten if it may no longer run.
         """
         now_ms = self._store.now_ms
-        newest = self._sessions.data.get(name)
-        if newest is not None and self._sessions.deadlines.get(name, 0) <= now_ms:
-            newest = None
-        if newest is not None and number <= newest:
+        newest = self.newest(name, now_ms)
+        if number <= newest:
             answer = self._answers.get(name) if number == newest else None
             if answer is None:
                 raise Forgotten(
@@ -155,7 +167,7 @@ class Once:
         if late_ms <= 0:
             return None
         what = f"write {number} of session {name} came {late_ms} ms too late"
-        if newest is None and late_ms > KNOWN_MS:
+        if not newest and late_ms > KNOWN_MS:
             raise Forgotten(f"{what}, and nothing is known of that session any more")
         raise TooLate(f"{what}: it did not happen, and will not")
 
@@ -193,12 +205,17 @@ class Once:
         self._written += size
         if self._written > CHECK_BYTES:
             self._written = 0
-            if sum(map(len, answers.values())) > ANSWERS_BYTES_MAX:
-                long = ANSWERS_BYTES_MAX // 2 // len(answers)
-                for other in [
-                    answer for answer in answers if len(answers[answer]) > long and answer != name
-                ]:
-                    del answers[other]
+            self._drop_long_answers(name)
+
+    def _drop_long_answers(self, kept: str) -> None:
+        """If the answers take too much memory, forget the longest, except for one session's."""
+        answers = self._answers
+        if sum(map(len, answers.values())) <= ANSWERS_BYTES_MAX:
+            return
+        long = ANSWERS_BYTES_MAX // 2 // len(answers)
+        for name in list(answers):
+            if len(answers[name]) > long and name != kept:
+                del answers[name]
 
     def end(self, until_ms: int, names: Words) -> None:
         """Let sessions expire after the given time, when none of their writes can still run."""

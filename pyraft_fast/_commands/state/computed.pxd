@@ -8,3 +8,6 @@ cdef class Executor:
     cpdef tuple run(self, words, failure)
     cpdef tuple end(self)
     cpdef tuple apply(self, words, data, error, bint is_awaited)
+    cpdef store(self, list deltas)
+    cpdef answer(self, words, int kind, packed, error, bint is_awaited)
+    cpdef value_of(self, int kind, packed, error, bint is_awaited)

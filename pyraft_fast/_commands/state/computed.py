@@ -4,16 +4,20 @@ Such an entry is a batch as its node sent it, behind one more command: the `Resu
 names the state from which the results were computed, by the entry that led to it. If the machines
 are in another state when the entry is applied, all nodes skip the batch, and it is computed again.
 So it does not matter who computed an entry, or how often.
+
+If a batch has nothing but calls, its entry is a *change set*, which further such batches of any
+node may share. The header then lists them, and they take effect together or not at all.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch
+from pyraft_fast.errors import TryAgain
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Context, Store
@@ -35,7 +39,9 @@ class ResultHeader(NamedTuple):
     until_ms: int = 0  # an item that they saw ends then; 0 if none does
     changing: int = 0  # how many calls change something
     parts: int = 0  # earlier commands that hold the beginning of `results`
-    results: bytes = b""  # msgpack: the result of each call, by its position in the batch
+    results: bytes = b""  # msgpack: the result of each call, by its position in the entry
+    # Of a change set: each batch's incarnation, start, number and count of calls.
+    batches: Sequence[Sequence[int]] = ()
 
     @property
     def is_returned(self) -> bool:
@@ -47,7 +53,8 @@ class ResultHeader(NamedTuple):
 
     def encode(self) -> bytes:
         """As the beginning of an entry's payload."""
-        return system_command([COMPUTED, *self])
+        fields = self if self.batches else self[:-1]  # as release 0.6 reads it
+        return system_command([COMPUTED, *fields])
 
 
 class Delegation(NamedTuple):
@@ -69,7 +76,13 @@ def system_command(words: list[object]) -> bytes:
     return batch.take()
 
 
-SIGNATURE: Final = ResultHeader(b"").encode().partition(COMPUTED.encode())[0] + COMPUTED.encode()
+SIGNATURE: Final = system_command([COMPUTED])[1:]  # of a header, behind the count of its words
+
+
+def not_executed(words: Words) -> TryAgain:
+    """The error for a call that has reached the log without a usable result."""
+    name = unpinned(str(words[0]).lower())
+    return TryAgain(f"'{name}' was not executed: it crossed a change in the cluster; send it again")
 
 
 def outdate(store: Store) -> None:
@@ -157,4 +170,16 @@ class Executor:
         `error` is the call's exception, if it was raised on this node. `is_awaited`: its caller
         is here.
         """
+        raise NotImplementedError
+
+    def store(self, deltas: list[Any]) -> None:
+        """Store the changes of one call."""
+        raise NotImplementedError
+
+    def answer(self, words: list[Any], kind: int, packed: Any, error: Any, is_awaited: bool) -> Any:
+        """Decode the answer in a call's result, which may be an error or a `Wait`; see `apply`."""
+        raise NotImplementedError
+
+    def value_of(self, kind: int, packed: Any, error: Any, is_awaited: bool) -> Any:
+        """Like `answer`, for a call that does not wait."""
         raise NotImplementedError

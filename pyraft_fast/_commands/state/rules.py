@@ -41,4 +41,5 @@ REVISED_READY_WRITES: Final = 7  # ready-made machines store windows, delays, re
 DEFAULTS_FOR_READS: Final = 7  # a read has a factory's default stored, whatever the factory's code
 SCRIPTS_WHEN_FULL: Final = 7  # a full node's scripts run, until their first write needs memory
 NEWER_CODE_WRITES: Final = 7  # nodes that know this level pass writes to newer code, at any level
+CHANGE_SETS: Final = 7  # the calls of several batches share an entry, which is applied as a whole
 EXACT_VALUES: Final = 7  # a time is stored with its offset; pydantic checks its own limits

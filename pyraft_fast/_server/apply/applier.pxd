@@ -7,6 +7,7 @@ from pyraft_fast._server.dispatch.origin cimport Origin
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._server.reads.queue cimport ReadQueue
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+from pyraft_fast._server.apply.change_set cimport ChangeSet
 from pyraft_fast._server.apply.sessions cimport Sessions
 from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
 
@@ -57,7 +58,7 @@ cdef class Applier:
     cpdef give_way(self)
     @cython.locals(head=Header)
     cpdef record(self, record)
-    @cython.locals(count=cython.longlong)
+    @cython.locals(count=cython.longlong, change_set=ChangeSet)
     cdef _take(self, Header head, record)
     @cython.locals(kind=int)
     cdef _other(self, Header head, record)
@@ -67,15 +68,23 @@ cdef class Applier:
     cdef _begin_digest(self, unsigned long long index)
     @cython.locals(is_checked=bint)
     cdef _moved(self, Header head)
-    @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list)
-    cdef _execute(self, source, list ops, dict known)
+    @cython.locals(
+        done=Py_ssize_t, decoded=Py_ssize_t, count=Py_ssize_t, answered=Py_ssize_t, ops=list
+    )
+    cdef _apply_set(self, ChangeSet change_set, batches, source, dict known)
+    @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list, ops=list)
+    cdef _execute(self, Header head, source, dict known)
     cdef _apply(self, list commands, Py_ssize_t done, dict known)
     @cython.locals(position=Py_ssize_t, total=Py_ssize_t, origin=Origin)
     cdef Py_ssize_t _answer(
-        self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known
+        self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known,
+        ChangeSet change_set
     ) except -1
-    @cython.locals(own=bint)
-    cdef list _own(self, Header head)
+    cdef _take_answer(self, ChangeSet change_set, words)
+    @cython.locals(is_own=bint)
+    cdef list _own(
+        self, unsigned long long incarnation, unsigned long long start, unsigned long long batch
+    )
     cdef _row_of(self, dict known, offset, words)
     @cython.locals(
         stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import Once, is_programs
+from pyraft_fast._commands.data.once import WRAPPED_AT, Once, is_programs
 from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import (
     SYSTEM_OFFSET,
@@ -21,7 +21,7 @@ from pyraft_fast._commands.state.agreement import (
     unpinned,
 )
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
-from pyraft_fast._commands.state.computed import SIGNATURE, ResultHeader
+from pyraft_fast._commands.state.computed import SIGNATURE, ResultHeader, outdate
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
@@ -31,6 +31,7 @@ from pyraft_fast._native._ahead import AT_ONCE_MAX, warm_entry
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_READ, CommandDecoder, Header, header
 from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._native._system import monotonic_ns, tick_ns
+from pyraft_fast._server.apply.change_set import ChangeSet
 from pyraft_fast._server.apply.results import Results
 from pyraft_fast._server.apply.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._server.digests.outcomes import OutcomeLog
@@ -49,7 +50,7 @@ from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast._storage.snapshot import Item, Meta, items_in_steps, read_meta
 from pyraft_fast.errors import InvariantError, RaftException, check
 
-SIGNATURE_AT: Final = _entry.HEADER_SIZE
+SIGNATURE_AT: Final = _entry.HEADER_SIZE + 1
 POSITION_BITS: Final = 20  # low bits of a random seed: the command's position in its entry
 PIGGYBACKED: Final = 1 << 19  # set in the position of a read, so that it shares no write's seed
 RUN_SECONDS: Final = 0.0001  # of background applying before yielding the processor
@@ -164,16 +165,23 @@ class Applier:
         if self._foreign:
             check_known(head.index, record, self._foreign)
         source, result_header = CommandDecoder(record) if head.count else None, None
-        if source is not None and record[SIGNATURE_AT + 1] == SYSTEM_OFFSET:
+        if source is not None and record[SIGNATURE_AT] == SYSTEM_OFFSET:
             result_header = self._take_header(record, source)
-        if result_header is None or self.results.fits(result_header, head):
-            verdict = self.sessions.judge(head.incarnation, head.start, head.batch)
-        else:
+        change_set = None
+        if result_header is not None and not self.results.fits(result_header, head):
             verdict = STALE
+        elif result_header is not None and result_header.batches:
+            change_set = self.results.change_set(result_header, self.once)
+            if not change_set.has_new_numbers(head.time_ms):
+                self._skip(head, STALE, result_header)
+                outdate(self._store)  # or `pyraft-fast log` would discard the next results
+                return
+            verdict = self.sessions.judge_all(result_header.batches)
+        else:
+            verdict = self.sessions.judge(head.incarnation, head.start, head.batch)
         if verdict != FRESH:
             self._skip(head, verdict, result_header)
             return
-        ops = self.ops = self._own(head) if head.incarnation == self.incarnation else None
         self.index = head.index  # the rng is seeded from it
         self._begin_digest(self.index)
         self.applying = self._tracker.is_applying = True
@@ -184,10 +192,14 @@ class Applier:
                     self._pause_ttls(head)
                 self._store.begin(head.time_ms)
                 known = self._rows.digested if self._digesting else self._rows.logged
-                if result_header is not None:
+                if result_header is None:
+                    self._execute(head, source, known)
+                else:
                     self.results.begin(result_header)
-                self._execute(source, ops, known)
-                if result_header is not None:
+                    if change_set is None:
+                        self._execute(head, source, known)
+                    else:
+                        self._apply_set(change_set, result_header.batches, source, known)
                     self.results.end()
         finally:
             self.applying = self._tracker.is_applying = False
@@ -203,7 +215,7 @@ class Applier:
         """Take the first command from `source`, if it is the header of a computed entry."""
         if record[SIGNATURE_AT : SIGNATURE_AT + len(SIGNATURE)] != SIGNATURE:
             return None
-        return ResultHeader._make(source.take(1)[0][1][1:])
+        return ResultHeader(*source.take(1)[0][1][1:])
 
     def _answer_computed(self, node: object, words: Any) -> object:
         """The handler of every machine's write."""
@@ -253,10 +265,27 @@ class Applier:
         if read_queue.behind:
             read_queue.applied(self.index)
 
-    def _execute(
-        self, source: CommandDecoder | None, ops: Ops | None, known: dict[str, Any]
-    ) -> None:
+    def _apply_set(
+        self, change_set: ChangeSet, batches: Sequence[Sequence[int]], source: Any,
+        known: dict[str, Any],
+    ) -> None:  # fmt: skip
+        """Store the results of a change set, and answer the calls that came from this node."""
+        done = decoded = 0
+        for incarnation, start, number, count in batches:
+            ops = self.ops = self._own(incarnation, start, number)
+            if ops is None:
+                for position in range(done, done + count):
+                    change_set.store(position)
+            else:
+                source.take(done - decoded)
+                answered = self._answer(source.take(count), done, ops, 0, known, change_set)
+                check(answered == len(ops), "a command for each op", len(ops), count)
+                decoded = done + count
+            done += count
+
+    def _execute(self, head: Header, source: CommandDecoder | None, known: dict[str, Any]) -> None:
         """Execute an entry in small pieces, so that each reuses memory that is still in cache."""
+        ops = self.ops = self._own(head.incarnation, head.start, head.batch)
         done = answered = 0
         piece: Sequence[tuple[int, Words]] = []
         while True:
@@ -269,7 +298,7 @@ class Applier:
             if ops is None:
                 self._apply(piece, done, known)
             else:
-                answered = self._answer(piece, done, ops, answered, known)
+                answered = self._answer(piece, done, ops, answered, known, None)
             done += len(piece)
             if len(piece) < AT_ONCE_MAX:
                 break
@@ -287,7 +316,7 @@ class Applier:
 
     def _answer(
         self, commands: Sequence[tuple[int, Words]], done: int, ops: Ops, answered: int,
-        known: dict[str, Any],
+        known: dict[str, Any], change_set: ChangeSet | None,
     ) -> int:  # fmt: skip
         """Execute local commands and the reads between them. Returns the new `answered`."""
         position, total = 0, len(commands)
@@ -301,7 +330,10 @@ class Applier:
                 self.position = done + position
                 position += 1
                 row = self._row_of(known, offset, words)
-                value = self._run(row, words, origin)
+                if change_set is None:
+                    value = self._run(row, words, origin)
+                else:
+                    value = self._take_answer(change_set, words)
             else:
                 origin, row, words = op
                 self.position = (done + position) | PIGGYBACKED
@@ -313,6 +345,17 @@ class Applier:
         if position != total:
             check(False, "an op for each command", done + position, done + total)
         return answered
+
+    def _take_answer(self, change_set: ChangeSet, words: Any) -> object:
+        """Store the result of the current call in a change set, and return its reply."""
+        try:
+            reply, error = change_set.answer(self.position, words)
+        except RaftException as refusal:
+            reply = error = refusal
+        if error is not None:
+            name = words[WRAPPED_AT] if words[0].lower() == ONCE else words[0]
+            self.find_row(0, [name]).stats.fail(error)
+        return reply
 
     def _row_of(self, known: dict[str, Any], offset: int, words: Words) -> Any:
         """The row of a command, wrapped if this entry is digested."""
@@ -436,10 +479,10 @@ class Applier:
         else:
             raise InvariantError(f"a record of kind {kind} in the ring")
 
-    def _own(self, head: Header) -> Ops | None:
-        """The recipients of an entry from this node, or None if it is from an earlier session."""
-        own = head.start == self._proposer.start
-        return self._proposer.applied(head.batch) if own else None
+    def _own(self, incarnation: int, start: int, batch: int) -> Ops | None:
+        """The recipients of a batch's answers, unless it is from another node or session."""
+        is_own = incarnation == self.incarnation and start == self._proposer.start
+        return self._proposer.applied(batch) if is_own else None
 
     def _skip(self, head: Header, verdict: int, result_header: ResultHeader | None) -> None:
         """Move past a duplicate, stale or out-of-order entry."""

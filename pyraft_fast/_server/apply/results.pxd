@@ -12,4 +12,5 @@ cdef class Results:
     cdef Py_ssize_t _changed, _changing
 
     cpdef bint fits(self, header, Header head) except -1
+    cdef _data_of(self, header)
     cpdef answer(self, position, words, bint is_awaited)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.state.computed import (
     ID,
     PARTS,
@@ -16,13 +16,14 @@ from pyraft_fast._commands.state.computed import (
     Executor,
     ResultHeader,
     count_parts,
+    not_executed,
     outdate,
 )
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Header, unpackb
 from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast.errors import RaftException, TryAgain
+from pyraft_fast._server.apply.change_set import ChangeSet
+from pyraft_fast.errors import RaftException
 
 
 class Results:
@@ -53,16 +54,27 @@ class Results:
             return False
         return header.since_ms <= head.time_ms and not 0 < header.until_ms <= head.time_ms
 
+    def _data_of(self, header: ResultHeader) -> bytes:
+        """The encoded results of an entry that fits."""
+        if not header.parts:
+            return header.results
+        parts = [self._parts.data[str(number)] for number in range(header.parts)]
+        return b"".join([*parts, header.results])
+
+    def change_set(self, header: ResultHeader, once: Once) -> ChangeSet:
+        """Decode the results of a change set that fits."""
+        errors = self.own_errors.get(header.id, {})
+        return ChangeSet(self._data_of(header), errors, self.executor, once)
+
     def begin(self, header: ResultHeader) -> None:
-        """Start an entry that fits."""
-        data, parts = header.results, self._parts.data
-        if parts:
-            data = b"".join([*(parts[str(number)] for number in range(header.parts)), data])
+        """Start an entry that takes effect."""
+        if not header.batches:
+            self._results = unpackb(self._data_of(header))
+            self._errors = self.own_errors.get(header.id, {})
+            self._changed, self._changing = 0, header.changing
+        if self._parts.data:
             self._parts.flush()
-        self._results = unpackb(data)
-        self._errors = self.own_errors.get(header.id, {})
         self._id = self._state[ID] = header.id
-        self._changed, self._changing = 0, header.changing
 
     def answer(self, position: int, words: list[Any], is_awaited: bool) -> object:
         """Store the changes of the call at a position, and return its answer."""
@@ -86,9 +98,4 @@ class Results:
         self._results = self._errors = {}
         if self._changed != self._changing:
             outdate(self._store)
-
-
-def not_executed(words: Words) -> TryAgain:
-    """The error for a call that has reached the log without a usable result."""
-    name = unpinned(str(words[0]).lower())
-    return TryAgain(f"'{name}' was not executed: it crossed a change in the cluster; send it again")
+        self._changed = self._changing = 0

@@ -12,3 +12,9 @@ cdef class Sessions:
 
     @cython.locals(known=_Session, last=cython.ulonglong)
     cpdef judge(self, origin, unsigned long long start, unsigned long long batch)
+    @cython.locals(known=_Session)
+    cpdef last(self, origin, unsigned long long start)
+    @cython.locals(known=_Session)
+    cpdef long long distance(self, origin, unsigned long long start, batch) except? -1
+    @cython.locals(session=_Session)
+    cpdef dict copy(self)

@@ -8,7 +8,7 @@ entries, and resending is always safe.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 FRESH: Final = 0  # takes effect
@@ -51,6 +51,15 @@ class Sessions:
                 return FRESH
             return GAP
         return STALE
+
+    def judge_all(self, batches: Sequence[Sequence[int]]) -> int:
+        """Classify the batches of a change set, and record them if all are FRESH."""
+        before = self.copy()
+        for origin, start, batch, _ in batches:
+            if self.judge(origin, start, batch) != FRESH:
+                self.replace(before)
+                return STALE
+        return FRESH
 
     def last(self, origin: int, start: int) -> int:
         """The number of a session's last applied batch, or 0."""

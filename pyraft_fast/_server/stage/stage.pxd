@@ -4,33 +4,11 @@ from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._entry cimport seal
 from pyraft_fast._native._system cimport monotonic_ns
 from pyraft_fast._server.apply.applier cimport Applier
-from pyraft_fast._server.writes.calls cimport CallTally
+from pyraft_fast._server.stage.staged cimport Progress, Staged
 
 
 @cython.locals(size=Py_ssize_t, items=dict)
 cdef Py_ssize_t _bytes_in(list calls) except -1
-
-
-cdef class Progress:
-    cdef readonly list positions, words, onces
-    cdef dict results, errors
-    cdef Py_ssize_t done
-    cdef bint is_held
-    cdef readonly object base, term
-    cdef object now_ms, since_ms, until_ms
-    cdef double began
-
-    cdef limit(self, until_ms)
-
-
-cdef class Staged(CallTally):
-    cdef public object batch, header, entry, took_ms, newer_nid
-    cdef public tuple key, session
-    cdef public list parts, changes
-    cdef public dict numbers
-    cdef public Py_ssize_t misses, parts_sent, change_bytes
-    cdef public bint is_barrier, skips_timers
-    cdef public Progress progress
 
 
 cdef class Stage:
@@ -41,11 +19,26 @@ cdef class Stage:
     cdef Applier _applier
     cdef readonly Executor _executor
     cdef object _host, _loop, _results, _reader, _proposer, _serials, _resumed_term
-    cdef object _ended_timer_round
+    cdef object _ended_timer_round, _open_timer
     cdef list _outgoing
     cdef bint _leads, _is_resting
     cdef double _paused_until
 
+    cpdef long long _ahead(self, Staged staged) except? -1
+    cdef bint _is_spent(self, Staged staged) except -1
+    @cython.locals(sent=Staged, ahead=cython.longlong)
+    cdef bint _follows_in_order(self, Staged staged) except -1
+    @cython.locals(sent=Staged)
+    cdef bint _is_known(self, Staged staged) except -1
+    cdef bint _is_change_set(self, Staged staged, list commands, dict calls) except -1
+    cdef bint _may_share(self, Staged staged) except -1
+    @cython.locals(progress=Progress)
+    cdef _join(self, Staged opened, Staged staged, dict calls)
+    cdef bint _may_stay_open(self, Staged staged, Progress progress) except -1
+    cdef _open(self, Staged staged)
+    cdef _close_open(self)
+    @cython.locals(sent=Staged)
+    cdef bint _is_first(self, Staged staged, once) except -1
     @cython.locals(staged=Staged)
     cdef _retire(self)
     @cython.locals(staged=Staged, sent=Staged)

@@ -7,6 +7,9 @@ with. Calls see the stored state plus the changes in flight. Nothing here is nee
 entry names the state that it was computed from (`state.computed`), and if it is skipped, the stage
 runs its calls again.
 
+Batches that consist of calls share an entry. While earlier entries are in flight, the newest stays
+*open* for a moment, so that the calls of all nodes pay for one round of replication together.
+
 While a program is rolled out, code that knows the added fields runs a write (`upgrades.rollout`):
 
 - A leader that has added fields runs the calls of older nodes.
@@ -28,13 +31,11 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import count
-from typing import Any, Final, TypeAlias
-
-from msgspec.msgpack import encode
+from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.state import ttl_pause
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, unpinned
 from pyraft_fast._commands.state.computed import (
     PART,
     Delegation,
@@ -42,6 +43,7 @@ from pyraft_fast._commands.state.computed import (
     count_parts,
     system_command,
 )
+from pyraft_fast._commands.state.rules import CHANGE_SETS
 from pyraft_fast._commands.words import integer
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._ipc.system import System
@@ -58,9 +60,10 @@ from pyraft_fast._server.dispatch.command_stats import Times
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.stage.call_supervisor import CallSupervisor
+from pyraft_fast._server.stage.staged import Key, Progress, Staged
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.rollout import Rollout
-from pyraft_fast._server.writes.calls import Calls, CallTally
+from pyraft_fast._server.writes.calls import Calls
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import SURELY_NOT, RaftException
 
@@ -75,10 +78,13 @@ ITEM_BYTES: Final = 256  # that a changed item takes while it is in flight, besi
 PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
 ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
 RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
+OPEN_SECONDS: Final = 0.002  # that an entry waits for more batches, while others are in flight
+OPEN_CALLS_MAX: Final = 64  # an entry with so many takes no more
+OPEN_BYTES_MAX: Final = 256 * KIB  # nor does one whose calls and results are so long
+OPEN_MARGIN_MS: Final = 1000  # nor one that an item's expiry could void
 MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
+KEEP_NUMBER: Final = (Wait, *SURELY_NOT)  # answers after which RAFT.ONCE may run a write again
 EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
-
-Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
 
 
 def _bytes_in(calls: list[Any]) -> int:
@@ -92,58 +98,17 @@ def _bytes_in(calls: list[Any]) -> int:
     return size
 
 
-class Staged(CallTally):
-    """A batch and its results."""
-
-    def __init__(self, batch: Uncomputed, misses: int = 0, took_ms: int = 0) -> None:
-        self.batch = batch
-        self.key: Key = batch.incarnation, batch.start, batch.batch
-        self.session = batch.incarnation, batch.start
-        self.misses = misses  # how often an item expired before the entry was stamped
-        self.took_ms = took_ms
-        self.header: ResultHeader | None = None  # None if there is nothing to compute
-        self.entry: Computed | None = None  # None until it may be proposed
-        self.parts: list[bytes] = []
-        self.parts_sent = 0
-        self.changes: list[Any] = []
-        self.change_bytes = 0  # roughly the memory that those take
-        self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
-        self.is_barrier = False  # nothing can be computed until it is applied
-        self.skips_timers = False
-        self.newer_nid = ""  # the node that gets it if a call meets unknown fields
-        self.progress: Progress | None = None  # while some of its calls have yet to run
-
-
-class Progress:
-    """The calls of a batch, and the results of those before `done`."""
-
-    def __init__(self, calls: Calls, base: bytes, term: int, began: float) -> None:
-        self.positions = list(calls)
-        self.words = [call[0] for call in calls.values()]
-        self.onces = [call[1] for call in calls.values()]
-        self.done = 0
-        self.is_held = False  # a child is testing the next call
-        self.results: dict[int, Any] = {}  # by position, like `errors`
-        self.errors: dict[int, Any] = {}
-        self.base, self.term, self.began = base, term, began
-        self.now_ms = self.since_ms = self.until_ms = 0  # see `ResultHeader`
-
-    def limit(self, until_ms: int) -> None:
-        """The results hold only before this time, unless it is 0."""
-        if until_ms and not 0 < self.until_ms <= until_ms:
-            self.until_ms = until_ms
-
-
 class Stage:
     """Computes batches in order, and proposes them. Loop thread only.
 
-        queued ─► computing (`progress`) ─► proposed (`entry`) ─► applied, and forgotten
-           ▲               └─► left to another node ─┐ │
-           └─────────────────── skipped ◄────────────┴─┘
+        queued ─► computing (`progress`) ◄─► open ─► proposed (`entry`) ─► applied, and forgotten
+           ▲               └─► left to another node ─┐  │
+           └─────────────────── skipped ◄────────────┴──┘
 
     - All but the queued batches are in `_flight`, in the order of their entries. Each was computed
       from the state that the one before it leaves, so if one is skipped, all start over.
     - Only the last one can be computing, be returned, or have parts to send. It is then a barrier.
+    - Only the last one can be open. It is sealed before another one starts.
     - A change of leader empties the stage. The batches' own nodes send them again.
     """
 
@@ -172,6 +137,7 @@ class Stage:
         self._leads = False
         self._queue: dict[Key, Staged] = {}
         self._flight: deque[Staged] = deque()
+        self._open_timer: asyncio.TimerHandle | None = None  # while an entry may stay open
         self._outgoing: list[Any] | None = None  # the entries of this turn, while it lasts
         self._serials = count()
         self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
@@ -237,12 +203,20 @@ class Stage:
 
     def _ahead(self, staged: Staged) -> int:
         """1 for a batch that is next in its session, and less for one that will never be."""
-        return self._applier.sessions.distance(*staged.key)
+        incarnation, start, number = staged.key
+        return self._applier.sessions.distance(incarnation, start, number)
+
+    def _is_spent(self, staged: Staged) -> bool:
+        """Whether none of an entry's batches can take effect any more."""
+        for incarnation, start, number in staged.keys:
+            if self._applier.sessions.distance(incarnation, start, number) >= 1:
+                return False
+        return True
 
     def _retire(self) -> None:
         """Forget the entries that are applied, and start over if the rest cannot be."""
         flight = self._flight
-        while flight and self._ahead(flight[0]) < 1:
+        while flight and self._is_spent(flight[0]):
             header = flight.popleft().header
             if header is not None:
                 self._results.own_errors.pop(header.id, None)
@@ -264,11 +238,12 @@ class Stage:
             return
         for staged in self._flight:
             ours = staged.header
-            if staged.key != key or self._ahead(staged) < 1:
+            is_ours = ours is not None and header is not None and header.id == ours.id
+            if not (is_ours or staged.key == key) or self._is_spent(staged):
                 continue
             if ours is None and self._follows_in_order(staged):
                 return
-            if ours is None or ours.is_returned or (header is not None and header.id == ours.id):
+            if is_ours or ours is None or ours.is_returned:
                 staged.misses += ours is not None and 0 < ours.until_ms <= head.time_ms
                 self._start_over(staged.session if self._ahead(staged) > 1 else None)
                 return
@@ -294,21 +269,26 @@ class Stage:
         An entry without results has no id, so a skipped one may be an earlier copy. If each of 50
         such copies made all 50 batches start over, the log would never catch up.
         """
-        missing = {*range(1, self._ahead(staged))}
+        incarnation, start, number = staged.key
+        ahead = self._ahead(staged)
+        if ahead <= 1:
+            return True
+        missing = set(range(number - ahead + 1, number))
         for sent in self._flight:
             if sent is staged:
                 break
-            if sent.session == staged.session:
-                missing.discard(self._ahead(sent))
+            for key in sent.keys:
+                if key[0] == incarnation and key[1] == start:
+                    missing.discard(key[2])
         return not missing
 
     def _start_over(self, after_gap: tuple[int, int] | None = None) -> None:
         """Queue all batches in flight again. Drop those of a session that lacks its next one."""
-        again = {
-            sent.key: Staged(sent.batch, sent.misses, sent.took_ms)
-            for sent in self._flight
-            if self._leads and sent.misses < MISSES_MAX
-        }
+        again = {}
+        for sent in self._flight:
+            if self._leads and sent.misses < MISSES_MAX:
+                for staged in sent.anew():
+                    again[staged.key] = staged
         self._drop_flight()
         waiting = sorted({**again, **self._queue}.values(), key=self._ahead)
         if any(queued.session == after_gap and self._ahead(queued) == 1 for queued in waiting):
@@ -337,14 +317,13 @@ class Stage:
     def _run(self) -> None:
         self._retire()
         flight, until = self._flight, self._monotonic() + SLICE_SECONDS
-        if flight and flight[-1].progress is not None:
+        if flight and flight[-1].progress is not None and not flight[-1].is_open:
             self._compute(flight[-1], flight[-1].progress)
         elif flight and flight[-1].parts:
             self._send_part(flight[-1])
         while self._queue and self._has_room():
             staged = next(iter(self._queue.values()))
-            is_known = self._ahead(staged) < 1 or staged.key in [sent.key for sent in flight]
-            if not (is_known or self._start(staged)):
+            if not (self._is_known(staged) or self._start(staged)):
                 break
             del self._queue[staged.key]
             if len(self._queue) > 1:
@@ -352,7 +331,16 @@ class Stage:
             if self._monotonic() > until:
                 self.soon()
                 break
+        if len(flight) == 1 or self._open_timer is None:
+            self._close_open()
         self.is_busy = bool(self._queue or flight)
+
+    def _is_known(self, staged: Staged) -> bool:
+        """Whether a batch is in flight or applied already. Its node may send it again."""
+        for sent in self._flight:
+            if staged.key in sent.keys:
+                return True
+        return self._ahead(staged) < 1
 
     def _move_to_back(self, session: tuple[int, int]) -> None:
         """Let the nodes take turns, so that none of them times out behind another's backlog."""
@@ -386,6 +374,7 @@ class Stage:
             staged.tally(offset, words, codes, calls, position)
         if staged.changes_meaning and self._flight:
             return False
+        staged.is_change_set = self._is_change_set(staged, commands, calls)
         staged.is_barrier |= staged.changes_meaning or staged.has_watched_call
         is_own = batch.incarnation == self._applier.incarnation
         may_run = is_own or not self._leads or batch.code == (staged.code or 1)
@@ -396,6 +385,12 @@ class Stage:
             if may_run and len(batch.payload) <= PART_BYTES:  # which a header can hold
                 staged.newer_nid = self._rollout.newer_node(names, batch.code)
                 is_delegated = bool(staged.newer_nid) and self._rollout.has_met_unknown(names)
+        if may_run and self._flight and self._flight[-1].is_open and self._may_share(staged):
+            self._join(self._flight[-1], staged, calls)
+            return True
+        self._close_open()
+        if self._flight and self._flight[-1].is_barrier:
+            return False
         if not may_run:
             self._return(staged)
         elif is_delegated:
@@ -403,12 +398,68 @@ class Stage:
         elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
             ids = [sent.header.id for sent in self._flight if sent.header is not None]
             base = ids[-1] if ids else self._results.state_id
-            staged.progress = Progress(calls, base, self._applier.term, self._monotonic())
+            staged.progress = Progress(base, self._applier.term, self._monotonic())
+            staged.progress.add(calls)
             self._compute(staged, staged.progress)
         else:
             self._seal(staged, None, 0)
         self._flight.append(staged)
         return True
+
+    def _is_change_set(self, staged: Staged, commands: list[Any], calls: Calls) -> bool:
+        """Whether a batch has nothing but calls, and is sure to be next in its session."""
+        store = self._host.store
+        if store.level < CHANGE_SETS or not calls or len(calls) != len(commands):
+            return False
+        if staged.changes_meaning or staged.has_watched_call:
+            return False
+        names = set()
+        for position, (offset, _) in enumerate(commands):
+            if offset:
+                return False
+            names.add(calls[position][0][0])
+        for name in names:
+            if unpinned(name.lower()) in store.agreement.commands:  # a handler, in another release
+                return False
+        return self._follows_in_order(staged)
+
+    def _may_share(self, staged: Staged) -> bool:
+        """Whether a batch can be in one entry with others."""
+        if not (staged.is_change_set and self._leads) or self._rollout.others:
+            return False
+        if staged.is_repeated or staged.is_barrier or staged.skips_timers:
+            return False
+        return staged.payload_bytes < OPEN_BYTES_MAX
+
+    def _join(self, opened: Staged, staged: Staged, calls: Calls) -> None:
+        """Compute a batch as a part of the open entry."""
+        progress: Any = opened.progress
+        opened.is_open = False
+        opened.join(staged)
+        progress.add(calls)
+        self._compute(opened, progress)
+
+    def _may_stay_open(self, staged: Staged, progress: Progress) -> bool:
+        if progress.until_ms and progress.until_ms < progress.now_ms + OPEN_MARGIN_MS:
+            return False
+        if staged.payload_bytes + progress.results_bytes >= OPEN_BYTES_MAX:
+            return False
+        return len(progress.words) < OPEN_CALLS_MAX and self._may_share(staged)
+
+    def _open(self, staged: Staged) -> None:
+        """Let more batches join an entry, until those before it are applied or its time is up."""
+        staged.is_open = True
+        if self._flight and self._flight[0] is not staged and self._open_timer is None:
+            self._open_timer = self._loop.call_later(OPEN_SECONDS, self._end_open_time)
+
+    def _end_open_time(self) -> None:
+        self._open_timer = None
+        self.run()
+
+    def _close_open(self) -> None:
+        """Propose the open entry, if there is one."""
+        if self._flight and self._flight[-1].is_open:
+            self._finish(self._flight[-1], self._flight[-1].progress)
 
     def _new_id(self) -> bytes:
         return packb([self._applier.incarnation, self._proposer.start, next(self._serials)])
@@ -458,7 +509,7 @@ class Stage:
         """Run a batch's calls for a time slice. After the last, propose it with their results."""
         store, reader = self._host.store, self._reader
         now_ms = reader.read_queue.clock_ms
-        goes_on = progress.done > 0 or progress.is_held
+        goes_on = progress.done > progress.batch_at or progress.is_held
         # Suppose the calls take 100 ms, and one of the items that they see expires every 10 ms.
         # They can only succeed if they run for the time at which they will be done.
         early_ms = staged.took_ms * 5 // 4 if staged.misses and not goes_on else 0
@@ -486,19 +537,27 @@ class Stage:
         progress.limit(until_ms)
         if is_timed:
             progress.since_ms = now_ms
-        if progress.done == len(progress.words):
-            staged.progress = None
+        if progress.done < len(progress.words):
+            return
+        if self._may_stay_open(staged, progress):
+            self._open(staged)
+        else:
             self._finish(staged, progress)
 
     def _finish(self, staged: Staged, progress: Progress) -> None:
+        """Seal an entry whose calls have all run."""
+        staged.progress, staged.is_open = None, False
+        if self._open_timer is not None:
+            self._open_timer.cancel()
+            self._open_timer = None
         staged.took_ms = int((self._monotonic() - progress.began) * 1000)
-        data = encode(progress.results)
+        data = progress.encode(staged.is_change_set)
         staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
-        if len(staged.batch.payload) + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
+        if staged.payload_bytes + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
             staged.parts.append(b"")
         header = ResultHeader(
             self._new_id(), progress.base, progress.term, progress.since_ms, progress.until_ms,
-            len(staged.changes), len(staged.parts) - 1, staged.parts.pop(),
+            len(staged.changes), len(staged.parts) - 1, staged.parts.pop(), staged.places(),
         )  # fmt: skip
         if progress.errors:
             self._results.own_errors[header.id] = progress.errors
@@ -530,15 +589,19 @@ class Stage:
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
             self.times[words[0].lower()].add(took_ns, 1)
-            progress.results[progress.positions[place]] = len(staged.changes), data
+            position = progress.positions[place]
+            progress.results[position] = len(staged.changes), data
+            progress.results_bytes += len(data)
             if changes:
                 staged.changes.append(changes)
             if isinstance(answer, RaftException):
-                progress.errors[progress.positions[place]] = answer
+                progress.errors[position] = answer
             if once is not None:
-                progress.limit(integer(once[3]) + 1)
-                if not isinstance(answer, (Wait, *SURELY_NOT)):
-                    staged.numbers[str(once[1])] = integer(once[2])
+                session, number, until_ms = str(once[1]), integer(once[2]), integer(once[3])
+                progress.limit(until_ms + 1)
+                if not isinstance(answer, KEEP_NUMBER):
+                    staged.numbers[session] = number
+                    progress.sessions[position] = [session, number, until_ms]
             # The time is also up after every interrupted call.
             if was_held or self._monotonic() > until or self._supervisor.is_outdated():
                 if self._executor.is_timer(words):
@@ -552,7 +615,9 @@ class Stage:
         """Whether a batch has a single call, for which no other write is waiting."""
         if not self._leads:  # the leader has paused its whole queue
             return False
-        if staged.batch.count > 1 or self._executor.is_timer(progress.words[0]):
+        if staged.batch.count > 1 or len(staged.batches) > 1:
+            return False
+        if self._executor.is_timer(progress.words[0]):
             return False  # later timers are not called until this one is answered
         return self._queue.keys() <= {staged.key}  # its node may have sent it again
 
@@ -573,7 +638,10 @@ class Stage:
         except RaftException:
             return False
         session, number = str(once[1]), integer(once[2])
-        return all(sent.numbers.get(session, 0) < number for sent in (*self._flight, staged))
+        for sent in self._flight:
+            if sent.numbers.get(session, 0) >= number:
+                return False
+        return staged.numbers.get(session, 0) < number
 
     # Proposing
 
@@ -583,8 +651,7 @@ class Stage:
         if header is None:
             entry = Computed(*staged.key, batch.count, 0, batch.payload)
         else:
-            payload = header.encode() + batch.payload
-            entry = Computed(*staged.key, batch.count + 1, header.since_ms, payload)
+            entry = staged.entry_with(header)
         staged.is_barrier |= wait_ms > 0 or bool(staged.parts)
         if wait_ms > 0:
             self._loop.call_later(wait_ms / 1000, self._release, staged, entry)

@@ -92,14 +92,17 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
         if head.kind != KIND_COMMANDS:
             continue
         found = timeline.system_commands(entry.record, COMPUTED)
-        results = [ResultHeader._make(words[1:]) for words in found]
+        results = [ResultHeader(*words[1:]) for words in found]
         # A copy of an entry that took effect may be skipped, but its results stand.
         ids = {header.id for header in results}.difference(old.id for old in results and recent)
         # Of two results that were computed from one state, only the first can take effect.
         if any(_is_void(header, head, void) or header.base in spent for header in results):
             void |= ids
             continue
-        verdict = sessions.judge(head.incarnation, head.start, head.batch)
+        if results and results[0].batches:
+            verdict = sessions.judge_all(results[0].batches)
+        else:
+            verdict = sessions.judge(head.incarnation, head.start, head.batch)
         is_second = verdict != FRESH and any(
             old.base == new.base and old.id != new.id for new in results for old in recent
         )

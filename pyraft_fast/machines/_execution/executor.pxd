@@ -6,6 +6,8 @@ from pyraft_fast.machines._state.in_flight cimport InFlight
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.transaction cimport StoreView, MachineTransaction
 
+cdef int ANSWER, SAME, ERROR, WAIT
+
 cdef object _pack_any(value)
 cdef object _pack_answer(answer)
 cdef object _unpack_answer(packed)

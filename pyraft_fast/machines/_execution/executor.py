@@ -178,21 +178,25 @@ class MachineExecutor(Executor):
             values = None if kind == ERROR else _unpack_answer(answer)
             self.steps.finish_switch(words, values, partial(self.store, deltas))
             return None, bool(deltas)
-        if deltas:
-            self.store(deltas)
-        if kind == ERROR:
-            return unpack_error(answer, is_awaited) if error is None else error, False
+        self.store(deltas)
+        return self.answer(words, kind, answer, error, is_awaited), bool(deltas)
+
+    def answer(self, words: list[Any], kind: int, packed: Any, error: Any, is_awaited: bool) -> Any:
         if kind == WAIT:
-            return self._unpack_wait(answer, words), False
+            return self._unpack_wait(packed, words)
         if kind == SAME:
             self.idle.add(unpinned(words[0].lower()))
-        elif self.idle:
+        elif kind == ANSWER and self.idle:
             self.idle.discard(unpinned(words[0].lower()))
-        answer = _unpack_answer(answer)
-        return as_data(answer) if type(answer) is dict else answer, bool(deltas)
+        return self.value_of(kind, packed, error, is_awaited)
+
+    def value_of(self, kind: int, packed: Any, error: Any, is_awaited: bool) -> Any:
+        if kind == ERROR:
+            return unpack_error(packed, is_awaited) if error is None else error
+        value = _unpack_answer(packed)
+        return as_data(value) if type(value) is dict else value
 
     def store(self, deltas: list[Any]) -> None:
-        """Store the changes of one call."""
         databases = self._transaction.databases
         for title, items, deadlines, removed in deltas:
             view = self.sole_parts[title] if title in self.sole_parts else self._find_part(title)

@@ -403,11 +403,14 @@ def test_an_entry_is_skipped_with_the_one_that_it_builds_on(cluster: Cluster) ->
     first = send(follower, "shop.draw")
     cluster.run(0.01)
     cluster.pause(leader, which="consensus")
-    second = send(leader, "shop.draw")
+    client = cluster.client(leader)  # with a plain write, its batch gets an entry of its own
+    client.send("set", "key", "value")
+    second = client.send("shop.draw")
+    cluster.run(0.01)
     lost: list[bytes] = []
     Intercepted(leader, lambda payload, send: send() if lost else lost.append(payload))
     cluster.resume()
-    assert sorted(cluster.wait(one)[0] for one in (first, second)) == [1, 2]
+    assert sorted([cluster.wait(first)[0], second.result()[0]]) == [1, 2]
     assert lost and state(cluster, follower)["count"] == 2
 
 

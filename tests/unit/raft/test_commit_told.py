@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyraft_fast._native._entry import ANY_SENDER
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.raft import Raft
 from tests.unit.raft.single import (
@@ -59,6 +60,18 @@ def test_commit_is_told_at_once_to_the_node_whose_clients_wait() -> None:
     sent = obey(raft).send_now
     assert [m.commit for m in to(sent, "2", MessageKind.HEARTBEAT)] == [index]
     assert to(sent, "3", MessageKind.HEARTBEAT) == []
+
+
+def test_commit_of_an_entry_with_several_senders_is_told_to_all_at_once() -> None:
+    raft = caught_up(lead(raft_of(config=PATIENT)))
+    assert raft.propose(COMMANDS, b"", 1, ANY_SENDER, 0, 0, 1000)
+    index = raft.log.last
+    obey(raft)
+    accept(raft, "2", index)
+    accept(raft, "3", index)
+    sent = obey(raft).send_now
+    for nid in ("2", "3"):
+        assert [m.commit for m in to(sent, nid, MessageKind.HEARTBEAT)] == [index]
 
 
 def test_the_commit_index_is_sent_at_once_to_a_node_with_waiters() -> None:

@@ -284,6 +284,19 @@ def test_log_leaves_out_the_second_results_from_one_state(tmp_path: Path, second
     assert [line.split()[0] for line in lines] == ["1", "4"]
 
 
+def test_log_lists_each_call_of_a_change_set_once(tmp_path: Path) -> None:
+    def change_set(index: int, base: bytes, *batches: tuple[int, int]) -> bytes:
+        places = [[incarnation, 1, number, 1] for incarnation, number in batches]
+        header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1, batches=places)]
+        calls = [(0, ["orders.add", f"{one}.{number}"]) for one, number in batches]
+        return entry(index, (SYSTEM_OFFSET, header), *calls)
+
+    shared, half_new = change_set(1, b"", (7, 1), (8, 1)), change_set(2, b"1", (8, 2), (7, 1))
+    add_entries(tmp_path, 1, 3, shared, half_new, change_set(3, b"1", (8, 2)))
+    lines = [line.split() for line in command("log", tmp_path)[1].splitlines()[:-1]]
+    assert [(line[0], line[-1]) for line in lines] == [("1", "7.1"), ("1", "8.1"), ("3", "8.2")]
+
+
 def test_log_leaves_out_the_writes_of_a_removed_member(tmp_path: Path) -> None:
     removal = seal(KIND_CONFIG, 1, 1, EPOCH_MS, 0, 0, 0, 0, packb([7, [], [1], 0]))
     add_entries(tmp_path, 1, 2, removal, entry(2, batch=1))

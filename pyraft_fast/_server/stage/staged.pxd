@@ -1,0 +1,36 @@
+cimport cython
+
+from pyraft_fast._server.writes.calls cimport CallTally
+
+
+@cython.final
+cdef class Progress:
+    cdef readonly list positions, words, onces
+    cdef dict results, errors, sessions
+    cdef Py_ssize_t done, batch_at, results_bytes
+    cdef bint is_held
+    cdef readonly object base, term
+    cdef object now_ms, since_ms, until_ms
+    cdef double began
+
+    cdef add(self, dict calls)
+    cdef limit(self, until_ms)
+    cdef bytes encode(self, bint is_change_set)
+
+
+@cython.final
+cdef class Staged(CallTally):
+    cdef public object batch, header, entry, took_ms, newer_nid
+    cdef public tuple key, session
+    cdef public list batches, keys, parts, changes
+    cdef public dict numbers
+    cdef public Py_ssize_t misses, parts_sent, change_bytes, payload_bytes
+    cdef public bint is_change_set, is_open, is_repeated, is_barrier, skips_timers
+    cdef public Progress progress
+
+    cdef join(self, Staged other)
+    @cython.locals(staged=Staged)
+    cpdef list anew(self)
+    cdef list places(self)
+    @cython.locals(pieces=list)
+    cdef entry_with(self, header)

@@ -1,0 +1,112 @@
+"""A future log entry while it is on the stage: its batches, their calls and the results."""
+
+from __future__ import annotations
+
+from typing import Any, TypeAlias
+
+from msgspec import Raw
+from msgspec.msgpack import encode
+
+from pyraft_fast._commands.state.computed import ResultHeader
+from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._native._entry import ANY_SENDER, packb
+from pyraft_fast._server.writes.calls import Calls, CallTally
+
+Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
+
+
+class Progress:
+    """The calls of an entry, and the results of those before `done`."""
+
+    def __init__(self, base: bytes, term: int, began: float) -> None:
+        self.positions: list[int] = []  # of the calls among the entry's commands
+        self.words: list[list[Any]] = []
+        self.onces: list[Any] = []  # the words of RAFT.ONCE, for a call that it wraps
+        self.done = 0
+        self.batch_at = 0  # the first call of the newest batch
+        self.is_held = False  # a child is testing the next call
+        self.results: dict[int, Any] = {}  # by position, like `errors` and `sessions`
+        self.errors: dict[int, Any] = {}
+        self.sessions: dict[int, list[Any]] = {}  # name, number and deadline, if a call uses them
+        self.results_bytes = 0
+        self.base, self.term, self.began = base, term, began
+        self.now_ms = self.since_ms = self.until_ms = 0  # see `ResultHeader`
+
+    def add(self, calls: Calls) -> None:
+        """Add the calls of a batch. Only a batch that consists of calls can have one behind it."""
+        self.batch_at = len(self.words)
+        for position, (words, once) in calls.items():
+            self.positions.append(self.batch_at + position)
+            self.words.append(words)
+            self.onces.append(once)
+
+    def limit(self, until_ms: int) -> None:
+        """The results hold only before this time, unless it is 0."""
+        if until_ms and not 0 < self.until_ms <= until_ms:
+            self.until_ms = until_ms
+
+    def encode(self, is_change_set: bool) -> bytes:
+        """Encode the results for a `ResultHeader`."""
+        if not is_change_set:
+            return encode(self.results)
+        results = {position: Raw(data) for position, (_, data) in self.results.items()}
+        return encode([results, Raw(packb(self.sessions))])
+
+
+class Staged(CallTally):
+    """A batch, any that have joined it, and their results. The tally is that of the first."""
+
+    def __init__(self, batch: Uncomputed) -> None:
+        self.batch = batch
+        self.key: Key = batch.incarnation, batch.start, batch.batch
+        self.session = batch.incarnation, batch.start
+        self.batches = [batch]
+        self.keys = [self.key]
+        self.payload_bytes = len(batch.payload)
+        self.is_change_set = False
+        self.is_open = False  # its calls have run, and it waits for more batches
+        self.is_repeated = False  # an entry with this batch was skipped, so it gets one of its own
+        self.misses = 0  # how often an item expired before the entry was stamped
+        self.took_ms = 0
+        self.header: ResultHeader | None = None  # None if there is nothing to compute
+        self.entry: Computed | None = None  # None until it may be proposed
+        self.parts: list[bytes] = []
+        self.parts_sent = 0
+        self.changes: list[Any] = []
+        self.change_bytes = 0  # roughly the memory that those take
+        self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
+        self.is_barrier = False  # nothing can be computed until it is applied
+        self.skips_timers = False
+        self.newer_nid = ""  # the node that gets it if a call meets unknown fields
+        self.progress: Progress | None = None  # until it is sealed
+
+    def join(self, other: Staged) -> None:
+        """Take another batch into this entry."""
+        self.batches.append(other.batch)
+        self.keys.append(other.key)
+        self.payload_bytes += other.payload_bytes
+
+    def anew(self) -> list[Staged]:
+        """Its batches without their results, for another attempt."""
+        again = []
+        for batch in self.batches:
+            staged = Staged(batch)
+            staged.is_repeated, staged.misses, staged.took_ms = True, self.misses, self.took_ms
+            again.append(staged)
+        return again
+
+    def places(self) -> list[list[int]]:
+        """The `batches` of a `ResultHeader`."""
+        if not self.is_change_set:
+            return []
+        return [[sent.incarnation, sent.start, sent.batch, sent.count] for sent in self.batches]
+
+    def entry_with(self, header: ResultHeader) -> Computed:
+        """The log entry. It is named after its first batch, unless it has several senders."""
+        key, count, pieces = self.key, 1, [header.encode()]
+        for batch in self.batches:
+            count += batch.count
+            pieces.append(batch.payload)
+            if batch.incarnation != self.batch.incarnation:
+                key = ANY_SENDER, 0, 0
+        return Computed(*key, count, header.since_ms, b"".join(pieces))
