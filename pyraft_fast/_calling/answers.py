@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.data.once import IN_PROCESS
 from pyraft_fast._limits import ANSWER_BYTES_MAX
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.errors import HandlerError, RaftException, ReplyError, text_of
 from pyraft_fast.machines._execution.raised import pack_object
 from pyraft_fast.protocol._failures import Failure, details_of
-from pyraft_fast.protocol.replies import NilArray
+from pyraft_fast.protocol.replies import IN_PROCESS, NilArray
 
 
 def unwrap_once(reply: Any, has_details: bool = True) -> Any:

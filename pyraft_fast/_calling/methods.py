@@ -22,6 +22,7 @@ from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, shape_of
 from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
 from pyraft_fast.machines._versions.release import classes_of
+from pyraft_fast.protocol._tracing import TRACE_MODULE, in_current_trace
 
 M = TypeVar("M", bound=Machine)
 Ask = Callable[[list[Any]], Future]  # sends the words of a command, and may change them
@@ -63,10 +64,13 @@ def _call(
 
     def call(*args: Any, **kwargs: Any) -> Answer[Any]:
         if kwargs or len(args) != count:
-            return answering(ask(method.words(args, kwargs)), answer)
-        words = [name]
-        for at in range(count):
-            words.append(plains[at](args[at]))
+            words = method.words(args, kwargs)
+        else:
+            words = [name]
+            for at in range(count):
+                words.append(plains[at](args[at]))
+        if TRACE_MODULE in sys.modules:
+            words[0] = in_current_trace(name)
         return answering(ask(words), answer)
 
     call.__name__, call.__doc__ = method.function.__name__, method.function.__doc__

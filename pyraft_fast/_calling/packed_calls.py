@@ -1,8 +1,8 @@
 """The node's end of a client's connection that carries calls to machines, with their types.
 
 After `CLIENT SETINFO CALLS PACKED`, a command is the name of a machine's command and one msgpack
-string with its arguments, optionally inside RAFT.ONCE. A reply is one msgpack string, or an error.
-From there on, a call takes the same way as any client's command.
+string with its arguments, optionally inside RAFT.ONCE and followed by a `traceparent`. A reply is
+one msgpack string, or an error. From there on, a call takes the same way as any client's command.
 """
 
 from __future__ import annotations
@@ -19,15 +19,18 @@ from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.plain import to_json
 from pyraft_fast.machines._values.value_type import PREPARED
 from pyraft_fast.protocol._plain import pack_plain, unpack_plain
+from pyraft_fast.protocol._tracing import traced
 from pyraft_fast.protocol.replies import NO_REPLY
 
 
 def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
     """A call with one word for each argument. `find` looks up a command. Raises CommandError."""
-    is_wrapped = len(words) == WRAPPED_AT + 2 and words[0].lower() == NAME
-    if len(words) != 2 and not is_wrapped:
+    name_at = WRAPPED_AT if len(words) > WRAPPED_AT and words[0].lower() == NAME else 0
+    if len(words) - name_at == 3:
+        words = [*words[:name_at], traced(words[name_at], words[-1]), words[-2]]
+    if len(words) - name_at != 2:
         raise CommandError("a packed call is a name and its packed arguments")
-    row = find(words[-2])
+    row = find(words[name_at])
     if row is None or row.refusal is not None:
         return words[:-1] if row is None else words  # the gate will refuse it
     if row.whole.spec.source is not Source.MACHINE:  # other commands rely on getting text
@@ -59,7 +62,7 @@ def pack_reply(value: Any, has_details: bool) -> Any:
 
 def as_text(word: Any) -> str:
     """An argument as a Redis client would write it, for monitors and for users' rules."""
-    if type(word) is str:
+    if isinstance(word, str):
         return word
     if type(word) is bytes:
         return text(word)

@@ -26,6 +26,7 @@ from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
+from pyraft_fast.protocol._tracing import renamed
 from pyraft_fast.read_level import ReadLevel
 
 SAMPLE_SECONDS: Final = 60.0  # how long a sample of the cluster's clock is used
@@ -120,7 +121,8 @@ class ProgramSender(Sender):
     ) -> Future:
         """Call a machine's command, and retry it for `timeout` seconds unless that is None."""
         engine, name = self.node.engine, words[0]
-        method, words[0] = self.node.machines.methods[name]
+        method, pinned = self.node.machines.methods[name]
+        words[0] = pinned if type(name) is str else renamed(name, pinned)
         if timeout is None and (engine.remote is None or engine.elsewhere() is None):
             if method.is_write:
                 return engine.submit(words)  # type: ignore[no-any-return]
@@ -130,7 +132,7 @@ class ProgramSender(Sender):
         kind = self._kinds.get(name)
         if kind is None:
             release = self.node.machines.versions.lineages[name.partition(".")[0]].newest
-            kind = self._kinds[name] = kind_of(release.shape.kind, method)
+            kind = self._kinds[method.name] = kind_of(release.shape.kind, method)
         call = self._new_call(words, kind, timeout, 0)
         call.level = level
         return self._start(call, blocks)

@@ -10,7 +10,8 @@ from itertools import count
 from math import inf
 from typing import Any, Final
 
-from pyraft_fast._commands.data.once import END, IN_PROCESS
+from pyraft_fast._commands.data.once import END
+from pyraft_fast.protocol.replies import IN_PROCESS
 
 ENDED_AT_ONCE: Final = 1000  # sessions in one command
 

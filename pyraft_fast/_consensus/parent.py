@@ -128,7 +128,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         transport = self._transport
         if transport is not None and transport.get_write_buffer_size() <= PENDING_BYTES_MAX:
             fields = one.incarnation, one.start, one.batch, one.count, one.code, one.payload
-            self.send(pipe.Uncomputed(*fields))
+            self.send(pipe.Uncomputed(*fields, one.traces))
 
     def want_snapshot(self) -> None:
         """Request a new snapshot."""
@@ -181,7 +181,7 @@ def proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:
     if isinstance(one, pipe.Computed):
         proposal.time_ms = one.time_ms
     else:
-        proposal.code = one.code
+        proposal.code, proposal.traces = one.code, one.traces
     return proposal
 
 

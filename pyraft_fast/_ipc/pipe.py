@@ -58,7 +58,8 @@ class Propose(ToConsensus):
 class Uncomputed(ToConsensus):
     """A batch on its way to the leader's stage, through the pipes of both nodes.
 
-    `code` stands for the types of its calls to machines, and is never 0.
+    `code` stands for the types of its calls to machines, and is never 0. `traces` is empty, or
+    msgpack with the `traceparent` of some calls, by their positions.
     """
 
     incarnation: Unsigned
@@ -67,6 +68,7 @@ class Uncomputed(ToConsensus):
     count: Unsigned
     code: Unsigned
     payload: bytes
+    traces: bytes = b""
 
 
 class Computed(ToConsensus):

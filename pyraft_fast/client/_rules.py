@@ -21,7 +21,6 @@ from typing import Any, Final, TypeAlias
 from pyraft_fast._calling.failures import failure_of, failures_with
 from pyraft_fast._calling.operation import READ, CommandKind, Operation
 from pyraft_fast._calling.sessions import ClusterClock, Sessions, farewells
-from pyraft_fast._commands.data.once import IN_PROCESS
 from pyraft_fast._config.address import Address
 from pyraft_fast._limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast._native._resp import encode_command
@@ -38,6 +37,7 @@ from pyraft_fast.errors import (
     Uncertain,
 )
 from pyraft_fast.protocol._plain import unpack_plain
+from pyraft_fast.protocol.replies import IN_PROCESS
 from pyraft_fast.read_level import parse_level
 
 CONNECT_SECONDS: Final = 2.0

@@ -22,6 +22,7 @@ from pyraft_fast.machines._values.codecs import CALL
 from pyraft_fast.machines._values.plain import replace_leaves, to_json
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._plain import pack_plain
+from pyraft_fast.protocol._tracing import TracedName, renamed
 
 Send = Callable[[list[Any], CommandKind], Future]
 
@@ -32,16 +33,19 @@ def asking(machine: type[Machine], send: Send) -> Ask:
     known = {method.name: (method.pinned, kind_of(machine, method)) for method in methods}
 
     def ask(words: list[Any]) -> Future:
-        words[0], kind = known[words[0]]
+        pinned, kind = known[words[0]]
+        words[0] = renamed(words[0], pinned)
         return send(words, kind)
 
     return ask
 
 
 def packed(words: Sequence[Any]) -> list[Any]:
-    """A call's name, and all its arguments in one word. Raises CommandError."""
+    """A call's name, all its arguments in one word, and any trace. Raises CommandError."""
+    name = words[0]
+    trace = [name.traceparent] if type(name) is TracedName else []
     try:
-        return [words[0], pack_plain(words[1:])]
+        return [name, pack_plain(words[1:]), *trace]
     except (TypeError, ValueError, RecursionError) as error:
         raise CommandError(f"the arguments of {words[0]} cannot be sent: {error}") from None
 

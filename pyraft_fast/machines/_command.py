@@ -22,6 +22,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.protocol._tracing import TracedName
 
 WATCHED_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
 
@@ -45,6 +46,7 @@ class MachineCommand:
         self._newest_version = max(self._methods)
         self.newest = self._methods[self._newest_version]
         self.local_name = self.newest.pinned  # see `CommandRun`
+        self.remote_name = self.local_name.encode().decode()  # an equal string, but another object
         self.runs = {version: self._make_run(version) for version in self._methods}
         self._leasts = {version: method.least for version, method in self._methods.items()}
 
@@ -110,7 +112,7 @@ class MachineCommand:
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
         if release is lineage.newest:  # the caller expects its own classes
-            run.local_name = self.local_name
+            run.local_name, run.remote_name = self.local_name, self.remote_name
         if method.is_write and version > 1:
             run.screen = _screen(method)
         return run
@@ -136,7 +138,8 @@ class MachineCommand:
         def read(node: Any, words: Words) -> Any:
             if transaction.is_open and transaction.in_direct_read():
                 return _in_between(transaction, find(words), words)
-            if words[0] is local_name:
+            name = words[0]
+            if name is local_name or (type(name) is TracedName and name.name is local_name):
                 return executor.watch_read(find(words), words)
             return executor.run_read(find(words), words)
 

@@ -118,6 +118,7 @@ class Machines:
             self._earlier_levels.add(lineage, name, command.runs)
             if name in lineage.newest.methods:
                 self.methods[name] = command.newest, command.local_name
+                self._executor.remote_names[command.remote_name] = command.remote_name
             if len(tables) == 1:
                 for spelling in (name, command.newest.pinned):
                     self._node.store.databases.first_keys[spelling] = tables[0].data

@@ -10,18 +10,36 @@ from typing import Any, Final
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 
+from pyraft_fast.protocol._tracing import TracedName, traced
 from pyraft_fast.protocol.replies import Boolean
 
-TUPLE, LONG_INT, BOOLEAN = range(3)  # msgpack extensions
+TUPLE, LONG_INT, BOOLEAN, ENCODED, TRACED = range(5)  # msgpack extensions
 TUPLE_DEPTH_MAX: Final = 100  # each level of tuples is copied once more
 ANY_TEXT: Final = "surrogatepass"
+KEPT_BYTES_MAX: Final = 64 * 1024  # a packer that has packed more is dropped, with its buffer
+
+_idle_packers: Final[list[Any]] = []  # making one costs more than packing a call
+_extension: Final = partial(tuple.__new__, msgpack.ExtType)  # its constructor's checks are slow
+
+
+class Encoded:
+    """A value in the form in which its type stores it. Only that type can decode `data`."""
+
+    __slots__ = ("data",)
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
 
 
 def pack_plain(data: Any) -> bytes:
     """Encode plain data. Raises TypeError for other values, and ValueError if nested too deeply."""
-    packed: bytes = msgpack.packb(
-        data, default=_to_extension, strict_types=True, unicode_errors=ANY_TEXT
-    )
+    try:
+        packer = _idle_packers.pop()
+    except IndexError:
+        packer = msgpack.Packer(default=_to_extension, strict_types=True, unicode_errors=ANY_TEXT)
+    packed: bytes = packer.pack(data)
+    if len(packed) <= KEPT_BYTES_MAX:
+        _idle_packers.append(packer)
     return packed
 
 
@@ -33,12 +51,16 @@ def unpack_plain(packed: bytes | bytearray | memoryview, depth: int = 0) -> Any:
 
 def _to_extension(value: Any) -> Any:
     kind: Any
+    if type(value) is Encoded:
+        return _extension((ENCODED, value.data))
+    if type(value) is TracedName:
+        return _extension((TRACED, pack_plain([value.name, value.traceparent])))
     if isinstance(value, tuple):
-        return msgpack.ExtType(TUPLE, pack_plain(list(value)))
+        return _extension((TUPLE, pack_plain(list(value))))
     if type(value) is Boolean:
-        return msgpack.ExtType(BOOLEAN, bytes([value]))
+        return _extension((BOOLEAN, bytes([value])))
     if type(value) is int:
-        return msgpack.ExtType(LONG_INT, hex(value).encode())
+        return _extension((LONG_INT, hex(value).encode()))
     for kind in (str, int, float, bytes, list, dict):
         if isinstance(value, kind):
             return kind(value)
@@ -46,6 +68,10 @@ def _to_extension(value: Any) -> Any:
 
 
 def _from_extension(code: int, data: bytes, depth: int = 0) -> Any:
+    if code == ENCODED:
+        return Encoded(data)
+    if code == TRACED and not depth:
+        return traced(*unpack_plain(data, TUPLE_DEPTH_MAX))
     if code == BOOLEAN:
         return Boolean(data == b"\x01")
     if code == LONG_INT:

@@ -11,6 +11,9 @@ from typing import Any, Final
 
 NO_REPLY: Final = {"bypass": b""}  # sends nothing; any reply is delivered some other way
 CONTROLS: Final = frozenset({"bypass", "quit", "quit_after_send"})
+# Starts the names of RAFT.ONCE sessions whose first answer is not turned into RESP. It comes in a
+# dict with this one key.
+IN_PROCESS: Final = "\x01"
 
 
 class Status(str):
@@ -27,7 +30,9 @@ class Map(dict[Any, Any]):
 
 def as_data(answer: Any) -> Any:
     """An answer that a connection will not take for a handler's order, such as {"quit": True}."""
-    is_control = type(answer) is dict and len(answer) == 1 and not CONTROLS.isdisjoint(answer)
+    if type(answer) is not dict or len(answer) != 1:
+        return answer
+    is_control = IN_PROCESS in answer or not CONTROLS.isdisjoint(answer)
     return Map(answer) if is_control else answer
 
 

@@ -43,7 +43,7 @@ from pyraft_fast.errors import (
     TryAgain,
 )
 from pyraft_fast.protocol._failures import Failure, details_of
-from pyraft_fast.protocol.replies import Status
+from pyraft_fast.protocol.replies import IN_PROCESS, Status
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
@@ -55,8 +55,6 @@ ANSWERS: Final = "sessions.answers"  # the store with each session's latest answ
 NAME: Final = "raft.once"
 END: Final = "raft.end"
 WRAPPED_AT: Final = 4  # position of the wrapped command's name
-# Starts the session names of a web server's workers. Their first answer is not turned into RESP.
-IN_PROCESS: Final = "\x01"
 
 MINUTE_MS: Final = 60_000
 KNOWN_MS: Final = 60 * MINUTE_MS  # how long a session outlives its last write's deadline

@@ -1,8 +1,9 @@
 cdef class Executor:
-    cdef readonly dict codes
+    cdef readonly dict codes, remote_names
     cdef readonly set timer_writes, idle
     cdef public object timer_round, dry_run, run_read, watch_read
 
+    cpdef remote_name(self, name)
     cpdef bint is_timer(self, words) except -1
     cpdef begin(self, list in_flight)
     cpdef tuple run(self, words, failure)

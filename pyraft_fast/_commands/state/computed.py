@@ -123,6 +123,7 @@ class Executor:
     def __init__(self) -> None:
         # For each write, a checksum of its types and its machine's. The dict is never replaced.
         self.codes: dict[str, int] = {}
+        self.remote_names: dict[str, str] = {}  # see `remote_name`
         self.timer_writes: set[str] = set()  # the hidden ones that run timers
         self.timer_round = 0  # counts the times that this node has called its due timers as leader
         self.idle: set[str] = set()  # the writes whose last call here changed nothing
@@ -132,6 +133,10 @@ class Executor:
         self.run_read: Callable[[Any, Any], Any] = lambda run, words: run.read(words)
         # Runs any read under its time limit; see `ReadWatchdog`.
         self.watch_read: Callable[[Any, Any], Any] = self.run_read
+
+    def remote_name(self, name: Any) -> Any:
+        """The string by which a command knows a Python caller in another process."""
+        return self.remote_names.get(name, name) if type(name) is str else name
 
     def is_timer(self, words: list[Any]) -> bool:
         """Whether a call runs a timer: `write key due_ms [error [command]]`, without an error."""

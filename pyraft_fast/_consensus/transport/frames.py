@@ -137,6 +137,7 @@ class Forward(Struct):
     crc: Unsigned
     code: Offset = 0  # see `pipe.Uncomputed`
     time_ms: Offset = 0  # see `pipe.Computed`
+    traces: bytes = b""  # see `pipe.Uncomputed`
 
 
 class FetchHeader(Struct):

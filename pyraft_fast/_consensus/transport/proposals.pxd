@@ -4,7 +4,7 @@ cimport cython
 @cython.final
 cdef class Proposal:
     cdef public long long incarnation, start, batch, count, code, time_ms
-    cdef public object payload
+    cdef public object payload, traces
 
 
 @cython.locals(made=Proposal)

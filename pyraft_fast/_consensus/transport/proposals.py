@@ -19,6 +19,7 @@ class Proposal:
     payload: bytes
     code: int  # 0, unless it has to pass the leader's stage; see `pipe.Uncomputed`
     time_ms: int  # 0, unless the stage has chosen its time
+    traces: bytes  # see `pipe.Uncomputed`
 
 
 def new_proposal(incarnation: int, start: int, batch: int, count: int, payload: bytes) -> Proposal:
@@ -26,12 +27,13 @@ def new_proposal(incarnation: int, start: int, batch: int, count: int, payload: 
     made = Proposal.__new__(Proposal)
     made.incarnation, made.start, made.batch = incarnation, start, batch
     made.count, made.payload, made.code, made.time_ms = count, payload, 0, 0
+    made.traces = b""
     return made
 
 
 def encode_forward(proposal: Proposal) -> list[bytes]:
     """Encode a proposal as a FORWARD frame."""
-    header = {
+    header: dict[str, object] = {
         "origin": proposal.incarnation,
         "start": proposal.start,
         "batch": proposal.batch,
@@ -42,6 +44,8 @@ def encode_forward(proposal: Proposal) -> list[bytes]:
         header["code"] = proposal.code
     if proposal.time_ms:
         header["time_ms"] = proposal.time_ms
+    if proposal.traces:
+        header["traces"] = proposal.traces
     return [encode_frame(FrameType.FORWARD, header, len(proposal.payload)), proposal.payload]
 
 
@@ -52,5 +56,5 @@ def decode_forward(frame: Frame) -> Proposal:
     if _entry.crc32c(payload) != header.crc:
         raise ProtocolError("a forwarded batch does not match its checksum")
     proposal = new_proposal(header.origin, header.start, header.batch, header.count, payload)
-    proposal.code, proposal.time_ms = header.code, header.time_ms
+    proposal.code, proposal.time_ms, proposal.traces = header.code, header.time_ms, header.traces
     return proposal

@@ -14,7 +14,6 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT, Once, again
 from pyraft_fast._commands.state.computed import Executor, not_executed
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast.errors import RaftException
 
@@ -47,7 +46,7 @@ class ChangeSet:
             value = self._executor.value_of(kind, packed, self._errors.get(position), False)
             self._once.record(name, number, until_ms, value)
 
-    def answer(self, position: int, words: Words) -> tuple[object, RaftException | None]:
+    def answer(self, position: int, words: list[Any]) -> tuple[object, RaftException | None]:
         """Store the result of a call from this node. Returns its reply, and the error in that."""
         is_wrapped = position in self._sessions or words[0].lower() == ONCE
         call = words[WRAPPED_AT:] if is_wrapped else words

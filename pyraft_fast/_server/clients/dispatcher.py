@@ -314,10 +314,12 @@ class Dispatcher:
     def _unpack(self, words: list[str]) -> list[str]:
         """The words of a packed call, or none if it has been refused."""
         try:
-            return unpack_call(words, self._row_of_call)
+            call = unpack_call(words, self._row_of_call)
         except CommandError as error:
             self.connection.reply(error)
             return []
+        call[0] = self._front.rows.executor.remote_name(call[0])
+        return call
 
     def _row_of_call(self, name: str) -> Any:
         return self._find(name)

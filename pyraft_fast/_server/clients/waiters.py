@@ -29,6 +29,7 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN
 from pyraft_fast.errors import SURELY_NOT, ClusterDown, Moved, RaftException, TryAgain, WrongType
 from pyraft_fast.future import Future
+from pyraft_fast.protocol._tracing import with_trace_of
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
@@ -306,7 +307,8 @@ class Waits:
         if waiter.keys or waiter.done():
             return  # it has kept its place, or does not need one any more
         waiter.keys, waiter.otherwise, waiter.wait = wait.keys, wait.otherwise, wait
-        waiter.cmd = waiter.cmd if wait.words is None else wait.words
+        if wait.words is not None:
+            waiter.cmd = with_trace_of(waiter.cmd, wait.words)
         queues = self._queues[waiter.database]
         for key in wait.keys:
             queues.setdefault(key, {}).setdefault(_group_of(wait), {})[waiter] = None

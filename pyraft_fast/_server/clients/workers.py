@@ -177,6 +177,7 @@ class WorkerConnection(Origin):
         self._calls[number] = call
         if kind == CALL:
             call.is_typed = True
+            words[0] = self._front.rows.executor.remote_name(words[0])
             if option is not None:
                 call.read_mode = self._front.read_queue.level(_level_of(option))
         else:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -70,10 +69,10 @@ class BoundCommand(Signature):
 
     def stats_for(self, words: Words) -> CommandStats:
         """The statistics for a call. RAFT.ONCE counts as the write that it wraps."""
-        inner: Any = None
-        if self.unwrap is not None:
-            with suppress(RaftException, IndexError):
-                inner = self.unwrap(words)[0]
+        try:
+            inner: Any = None if self.unwrap is None else self.unwrap(words)[0]
+        except (RaftException, IndexError):
+            inner = None
         stats: CommandStats = (inner or self).stats
         return stats
 

@@ -30,19 +30,20 @@ def wrap_once(rows: KnownRows, whole: BoundCommand) -> BoundCommand:
     offset = whole.offset
 
     def unwrap(words: Words) -> tuple[BoundCommand | None, Words]:
-        row, name = rows.find_at(offset, words[WRAPPED_AT]), str(words[WRAPPED_AT]).lower()
+        row = rows.find_at(offset, words[WRAPPED_AT])
+        if row is not None and row.name != NAME and (row.whole.write or row.refusal is not None):
+            return row.whole, words[WRAPPED_AT:]
+        name = str(words[WRAPPED_AT]).lower()
         if row is None and name not in SPECS:  # ours would be a connection command
             return None, words[WRAPPED_AT:]
-        if row is None or name == NAME or not (row.whole.write or row.refusal is not None):
-            raise not_wrappable(name)
-        return row.whole, words[WRAPPED_AT:]
+        raise not_wrappable(name)
 
     def inside(words: Words) -> BoundCommand:
         return rows.find_at(offset, words[WRAPPED_AT]) or _like(whole, whole.function)
 
     def may_wait(words: Words) -> bool:
         row = inside(words)
-        return row.chosen_by(words[WRAPPED_AT:]) is not row.whole
+        return row is not row.whole and row.chosen_by(words[WRAPPED_AT:]) is not row.whole
 
     def begin(node: object, words: Words) -> object:
         return rows.waits.begin(waiting, words, offset)

@@ -66,6 +66,8 @@ NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
 LONG_CALL_MS: Final = 1000  # after which another node's call is logged
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
+_pack_serial: Final = SERIAL.pack_into
+_unpack_term: Final = TERM.unpack_from
 
 
 class CallSupervisor:
@@ -100,7 +102,7 @@ class CallSupervisor:
         except OSError as error:
             self._host.log_warn(f"cannot map {path}, so a crash would name no write: {error}")
         serial, call = read_mark(self._mark)
-        SERIAL.pack_into(self._mark, SERIAL_AT, 0)
+        _pack_serial(self._mark, SERIAL_AT, 0)
         TERM.pack_into(self._mark, TERM_AT, 0)
         if serial == VERDICT:
             self.suspects.report(self._host.nid, call)
@@ -175,7 +177,7 @@ class CallSupervisor:
 
         The next leader may be running the same calls already, and a bad one would cost both nodes.
         """
-        return bool(TERM.unpack_from(self._mark, TERM_AT)[0] > self._term())
+        return bool(_unpack_term(self._mark, TERM_AT)[0] > self._term())
 
     def begin(self, goes_on: bool) -> None:
         """Some calls follow, and then `end`. With `goes_on`, they are the rest of a batch."""
@@ -236,7 +238,7 @@ class CallSupervisor:
         self.watchdog.begin(False)
         self._watch()
         try:
-            return self._run_here(*call_id, run, words)
+            return self._run_here(call_id.command, call_id.checksum, run, words, None)
         except Interrupted as error:
             failure = self._interrupted(call_id, error)
             self._executor.abort(failure)
@@ -262,7 +264,7 @@ class CallSupervisor:
         try:
             return self._executor.watch_read(run, words)
         finally:
-            SERIAL.pack_into(self._mark, SERIAL_AT, 0)
+            _pack_serial(self._mark, SERIAL_AT, 0)
 
     def _id_of(self, words: list[Any]) -> tuple[str, int]:
         """The fields of a call's `CallId`. Every write comes here, and a plain tuple is cheaper.
@@ -284,15 +286,20 @@ class CallSupervisor:
             return TIMER_FOR + name, checksum
         return name, crc32(packb(words[1:]))
 
-    def _run_here(self, command: str, checksum: int, run: Callable[..., T], *args: object) -> T:
-        """Call `run` with the mark set and the watchdog armed. Raises Interrupted."""
+    def _run_here(
+        self, command: str, checksum: int, run: Callable[..., T], words: list[Any], failure: Any
+    ) -> T:
+        """Call `run` with the mark set and the watchdog armed. Raises Interrupted.
+
+        A dry run takes no `failure`.
+        """
         watchdog = self.watchdog
         self._serial += 1
         limit_ms = self._settings.write_seconds_max * 1000
         write_mark(self._mark, self._serial, command, checksum, limit_ms)
         watchdog.command = command
         try:
-            result = run(*args)
+            result = run(words) if failure is None else run(words, failure)
             if watchdog.is_interrupting:  # a bare `except:` has swallowed it, and some of the work
                 raise Interrupted
             return result
@@ -300,12 +307,12 @@ class CallSupervisor:
             if self._is_forked:
                 os._exit(1)
             watchdog.command = ""
-            SERIAL.pack_into(self._mark, SERIAL_AT, 0)
+            _pack_serial(self._mark, SERIAL_AT, 0)
             if watchdog.is_interrupting:
                 watchdog.disarm()
 
     def _interrupted(self, call_id: CallId, error: Interrupted) -> CommandError:
-        SERIAL.pack_into(self._mark, SERIAL_AT, 0)  # it may have struck in the `finally` above
+        _pack_serial(self._mark, SERIAL_AT, 0)  # it may have struck in the `finally` above
         self.watchdog.disarm()
         line = where(traceback.walk_tb(error.__traceback__))
         seconds = self._settings.write_seconds_max

@@ -4,6 +4,7 @@ from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._entry cimport seal
 from pyraft_fast._native._system cimport monotonic_ns
 from pyraft_fast._server.apply.applier cimport Applier
+from pyraft_fast._server.stage.call_supervisor cimport CallSupervisor
 from pyraft_fast._server.stage.staged cimport Progress, Staged
 
 
@@ -13,7 +14,8 @@ cdef Py_ssize_t _bytes_in(list calls) except -1
 
 cdef class Stage:
     cdef public object failure, soon, times, _flight, _may_compute, _log_time_ms
-    cdef object _state, _supervisor, _rollout, _monotonic, _drain_soon
+    cdef CallSupervisor _supervisor
+    cdef object _state, _rollout, _monotonic, _drain_soon
     cdef public bint is_busy
     cdef public dict _queue
     cdef Applier _applier
@@ -36,6 +38,7 @@ cdef class Stage:
     cdef _join(self, Staged opened, Staged staged, dict calls)
     cdef bint _may_stay_open(self, Staged staged, Progress progress) except -1
     cdef _open(self, Staged staged)
+    @cython.locals(staged=Staged)
     cdef _close_open(self)
     @cython.locals(sent=Staged)
     cdef bint _is_first(self, Staged staged, once) except -1

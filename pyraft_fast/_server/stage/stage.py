@@ -66,6 +66,7 @@ from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._server.writes.calls import Calls
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import SURELY_NOT, RaftException
+from pyraft_fast.protocol._tracing import traced
 
 logger = get_logger(__name__)
 
@@ -149,9 +150,11 @@ class Stage:
 
     # Batches arrive
 
-    def send(self, start: int, number: int, count: int, code: int, payload: bytes) -> None:
+    def send(
+        self, start: int, number: int, count: int, code: int, payload: bytes, traces: bytes
+    ) -> None:
         """Take one of this node's batches to the leader's stage."""
-        batch = Uncomputed(self._applier.incarnation, start, number, count, code, payload)
+        batch = Uncomputed(self._applier.incarnation, start, number, count, code, payload, traces)
         if self._leads:
             staged = Staged(batch)
             # Back-pressure may delay the rest of a round, which must not overtake skipped timers.
@@ -372,6 +375,11 @@ class Stage:
         staged.clear_tally()
         for position, (offset, words) in enumerate(commands):
             staged.tally(offset, words, codes, calls, position)
+        if batch.traces:
+            for position, traceparent in unpackb(batch.traces).items():
+                if position in calls:  # unless this release lacks the command
+                    words = calls[position][0]
+                    words[0] = traced(words[0], traceparent)
         if staged.changes_meaning and self._flight:
             return False
         staged.is_change_set = self._is_change_set(staged, commands, calls)
@@ -459,7 +467,8 @@ class Stage:
     def _close_open(self) -> None:
         """Propose the open entry, if there is one."""
         if self._flight and self._flight[-1].is_open:
-            self._finish(self._flight[-1], self._flight[-1].progress)
+            staged: Any = self._flight[-1]
+            self._finish(staged, staged.progress)
 
     def _new_id(self) -> bytes:
         return packb([self._applier.incarnation, self._proposer.start, next(self._serials)])

@@ -43,6 +43,7 @@ class OpenBatch(CallTally):
         self.ops: Ops = []
         self.nbytes = 0  # of the commands
         self.born = 0.0
+        self.traces: dict[int, str] | None = None  # the `traceparent` of calls, by position
         self.clear_tally()
 
 
@@ -56,6 +57,7 @@ class SentBatch:
     nbytes: int  # of the payload
     ops: Ops | None
     parts: list[bytes]  # of the payload
+    traces: bytes  # see `pipe.Uncomputed`
 
     def add(self, count: int, payload: bytes, ops: Ops) -> None:
         """Record more commands that were sent as part of this batch."""
@@ -76,4 +78,5 @@ def sent_batch(number: int, deadline: float, count: int, payload: bytes, ops: Op
     sent = SentBatch.__new__(SentBatch)
     sent.number, sent.deadline, sent.count, sent.code = number, deadline, count, 0
     sent.nbytes, sent.parts, sent.ops = len(payload), [payload], ops
+    sent.traces = b""
     return sent

@@ -38,7 +38,8 @@ class CallTally:
             if offset <= 0 and "." in name:
                 once = words if name.lower() == ONCE else None
                 words = words if once is None else words[WRAPPED_AT:]
-                code = codes.get(unpinned(str(words[0]).lower()))
+                name = str(words[0])
+                code = codes[name] if name in codes else codes.get(unpinned(name.lower()))
                 if code is not None:
                     self._count(code, words, once, found, position)
         elif name == EXEC:

@@ -23,8 +23,9 @@ import threading
 from collections.abc import Callable, Iterable
 from itertools import islice
 from math import exp
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
+from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.words import Words
@@ -34,7 +35,7 @@ from pyraft_fast._limits import (
     PENDING_BATCHES_MAX,
     PENDING_BYTES_MAX,
 )
-from pyraft_fast._native._entry import Batch, add_command
+from pyraft_fast._native._entry import Batch, add_command, packb
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._queues import Queue
 from pyraft_fast._native._system import monotonic_ns
@@ -52,6 +53,7 @@ from pyraft_fast._server.writes.batches import (
     sent_batch,
 )
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
+from pyraft_fast.protocol._tracing import TracedName
 
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
@@ -62,6 +64,8 @@ BATCH_CALLS_MAX: Final = 64  # to machines; if one item that they saw expires, a
 QUEUE_SECONDS: Final = 0.05  # that commands may wait behind those in flight, besides the distance
 TIMED_ONE_IN: Final = 8  # batches; a power of two
 ROUND_TRIP_SECONDS_MAX: Final = 0.5  # a commit that takes longer was held up by more than distance
+
+SendToStage: TypeAlias = Callable[[int, int, int, int, bytes, bytes], None]  # see `Stage.send`
 
 
 def timeout_clock(now: float, serving: bool) -> float:
@@ -117,14 +121,12 @@ class Proposer:
         self._was_lone = False  # the batch that was applied last had a single command
         self.is_delegated = False
         self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
-        self._stage: Callable[[int, int, int, int, bytes], None] | None = None
+        self._stage: SendToStage | None = None
         self._codes: dict[str, int] = {}  # of the machines' writes
         self._staged_number = 0  # of the newest pending batch that needs the stage
         self._returned_number = 0  # of the newest batch that this node had to compute itself
 
-    def use_stage(
-        self, send: Callable[[int, int, int, int, bytes], None], codes: dict[str, int]
-    ) -> None:
+    def use_stage(self, send: SendToStage, codes: dict[str, int]) -> None:
         """Send batches with any of these writes through `Stage.send`."""
         self._stage, self._codes = send, codes
 
@@ -167,6 +169,11 @@ class Proposer:
             batch.tally(offset, words, self._codes, None, 0)
             if batch.has_watched_call:
                 batch.calls += BATCH_CALLS_MAX  # it has to be the last one
+            if len(words) > WRAPPED_AT and type(words[WRAPPED_AT]) is TracedName:
+                name = words[WRAPPED_AT]
+            if type(name) is TracedName:
+                batch.traces = batch.traces or {}
+                batch.traces[len(batch.commands) - 1] = name.traceparent
 
     def follow(self, origin: Origin) -> None:
         """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""
@@ -450,6 +457,8 @@ class Proposer:
         self._keep(sent)
         if batch.code:
             sent.code, self._staged_number = batch.code, sent.number
+        if batch.traces:
+            sent.traces = packb(batch.traces)
         batch.reset()
         self._spare = batch
         self._growing = sent if self._propose(sent) else None
@@ -461,18 +470,18 @@ class Proposer:
         self._stage(self.start, batch.number, *self._for_stage(batch))
         return False
 
-    def _for_stage(self, batch: SentBatch) -> tuple[int, int, bytes]:
-        """A batch's count, code and payload.
+    def _for_stage(self, batch: SentBatch) -> tuple[int, int, bytes, bytes]:
+        """A batch's count, code, payload and traces.
 
         Its calls are left out once their callers have timed out, since one of them may be what has
         hung the last leader. Whichever copy comes first in the log counts.
         """
         if batch.code > 1 and batch.ops is None:
-            return 0, 1, b""
-        return batch.count, batch.code or 1, batch.payload
+            return 0, 1, b"", b""
+        return batch.count, batch.code or 1, batch.payload, batch.traces
 
-    def returned(self, number: int) -> tuple[int, int, bytes] | None:
-        """The count, code and payload of a batch that the leader cannot compute, if pending."""
+    def returned(self, number: int) -> tuple[int, int, bytes, bytes] | None:
+        """Like `_for_stage`, for a batch that the leader cannot compute. None unless pending."""
         for batch in self._sent:
             if batch.number == number:
                 self._returned_number = number

@@ -4,6 +4,8 @@ from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._values.value_type cimport ValueType
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 
+cdef object TracedName
+
 
 cdef class GapScreen:
     cdef list forms
@@ -23,7 +25,7 @@ cdef class CommandRun:
     cdef public list readers
     cdef public object more
     cdef ValueType form
-    cdef public object answer, local_name
+    cdef public object answer, local_name, remote_name
     cdef public object wait
     cdef public bint may_wait
     cdef public object admit

@@ -27,6 +27,7 @@ from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_
 from pyraft_fast.machines._state.tables import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.protocol._tracing import TracedName, enter_trace
 
 
 class GapScreen:
@@ -66,7 +67,8 @@ class CommandRun:
     An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
     and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer. `form` is the
     type of the answers, or None if they are passed on as they are. A read whose name is the very
-    object `local_name` comes from this process, and its answer need not be plain data.
+    object `local_name` comes from this process, and its answer need not be plain data. One
+    whose name is `remote_name` comes from Python code elsewhere, and its answer may be `Encoded`.
 
     `admit(name)` raises if a call by that name may not touch the state. Its verdict holds until the
     machine's catalog entry changes. It returns whether it changed the state for this command.
@@ -90,6 +92,7 @@ class CommandRun:
         self.form = form
         self.answer: Callable[[Any], Any] = self._reply
         self.local_name: str | None = None
+        self.remote_name: str | None = None
         self.wait = wait
         self.may_wait = may_wait
         self.admit = admit
@@ -151,6 +154,8 @@ class CommandRun:
     def _call(self, words: Any) -> Any:
         """Up to three arguments are passed without building a list."""
         setcontext(self.transaction.decimals.copy())
+        if type(words[0]) is TracedName:
+            enter_trace(words[0])
         total = len(words)
         if total == 2:
             return self.function(self.machine, self.value(words, 1))
@@ -223,7 +228,10 @@ class CommandRun:
             transaction.is_write = False
             if words[0] is self.local_name and self.form is not None:
                 return self._hand_over(self.form, [self.call(words)])
-            return self.answer(self.call(words))
+            value = self.call(words)
+            if words[0] is self.remote_name and self.form is not None:
+                return self.form.encode_reply(value) or self.answer(value)
+            return self.answer(value)
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:

@@ -78,5 +78,6 @@ NEW_TEXT: Final = Purpose("call", "argument", "zones", "limits", "text")
 INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
 ANSWER: Final = Purpose("answer")
 RETURN: Final = Purpose("answer", "zones")
+RECEIVE: Final = Purpose("answer", "zones", "stored")  # an answer in its stored form
 HAND_OVER: Final = Purpose("answer", "zones", "local")
 SHOW: Final = Purpose("answer", "shown")

@@ -24,6 +24,7 @@ cdef class ValueType:
     cpdef bint is_prepared(self, word) except -1
     cpdef plain(self, value, bint has_zones=*)
     cpdef reply(self, value, bint is_typed, bint has_booleans=*)
+    cpdef encode_reply(self, value)
     cpdef str name(self, key)
     cpdef key(self, str name)
     cpdef keep(self, value, before=*, bint has_limits=*)

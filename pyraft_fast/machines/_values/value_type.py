@@ -35,6 +35,7 @@ from pyraft_fast.machines._values.purpose import (
     LEGACY_ENCODE,
     LEGACY_STORE,
     LEGACY_STORE_LIMITED,
+    RECEIVE,
     RETURN,
     SHOW,
     STORE,
@@ -43,6 +44,7 @@ from pyraft_fast.machines._values.purpose import (
     Purpose,
 )
 from pyraft_fast.machines._values.traits import Traits
+from pyraft_fast.protocol._plain import Encoded
 from pyraft_fast.protocol.replies import Boolean, as_data
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
@@ -174,6 +176,18 @@ class ValueType:
             data = plain.replace_leaves(data, bool, Boolean if is_exact else int)
         return as_data(data) if type(data) is dict else data
 
+    def encode_reply(self, value: Any) -> Encoded | None:
+        """An answer as it would be stored, which is quicker to send and to read than plain data.
+
+        None unless that certainly gives the same value back.
+        """
+        if not (self.classes and self.root.fits(value)):
+            return None
+        try:
+            return Encoded(encode(self.root.lower(value, ENCODE)))
+        except (TypeError, ValueError, OverflowError):  # such as a number past 64 bits
+            return None
+
     def shown(self, value: Any) -> Any:
         """A value as plain data for people and for Redis clients."""
         data = self.root.lower(value, SHOW)
@@ -193,6 +207,8 @@ class ValueType:
             return answer
         if type(answer) is Unshared:
             return answer.value
+        if type(answer) is Encoded:
+            return self.root.lift(decode(answer.data), RECEIVE)
         if self.traits.hides_bools:
             answer = plain.replace_leaves(answer, Boolean, bool)
         return self.root.lift(answer, RETURN)

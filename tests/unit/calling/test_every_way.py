@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 import pytest
+from opentelemetry.sdk.trace import TracerProvider
 
 from pyraft_fast import Machine, Node, read, write
 from pyraft_fast.client import AsyncClient, Client
@@ -49,6 +50,15 @@ def refuse(name):
         raise Conflict(Reason.TAKEN, {"first": [User(name)]}) from error
 
 
+TRACER = TracerProvider(shutdown_on_exit=False).get_tracer("blog")
+
+
+def parent_span():
+    """The ids of the trace and of the span in which the running command is."""
+    with TRACER.start_as_current_span("inside") as span:
+        return span.parent and f"{span.parent.trace_id} {span.parent.span_id}"
+
+
 class Blog(Machine):
     jobs: list[str]
 
@@ -81,6 +91,29 @@ class Blog(Machine):
     @read
     def queued(self) -> list[str]:
         return self.jobs
+
+    @read
+    def echo(self, value: dict[str, Any]) -> dict[str, Any]:
+        return value
+
+    @read
+    def users(self, name: str, count: int) -> tuple[int, list[User]]:
+        return count, [User(name)]
+
+    @read
+    def traced_read(self) -> str | None:
+        return parent_span()
+
+    @write
+    def traced_write(self) -> str | None:
+        return parent_span()
+
+    @write(waits=True)
+    def traced_take(self) -> str | None:
+        if not self.jobs:
+            self.wait()
+        self.jobs.clear()
+        return parent_span()
 
 
 def draw_echoes(count):
@@ -216,6 +249,54 @@ def test_an_exception_brings_its_objects_and_its_traceback(places, way, name):
     assert (error.reason, error.others) == (Reason.TAKEN, {"first": [User("ann")]})
     printed = "".join(traceback.format_exception(error))
     assert "raise Conflict(Reason.TAKEN" in printed and "KeyError: 'ann'" in printed
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_no_answer_is_taken_for_a_message_of_ours(places, way):
+    async def test(blog):
+        for key in ("\x01", "bypass", "quit"):
+            assert await blog.echo({key: 5}) == {key: 5}
+
+    run(places, way, Blog, test)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_read_answers_with_records_that_could_not_be_stored(places, way):
+    async def test(blog):
+        for name, count in (("ann", 1), ("ann", 2**70), ("\udcff", 1)):
+            assert await blog.users(name, count) == (count, [User(name)])
+
+    run(places, way, Blog, test)
+
+
+async def in_own_span(call):
+    """Whether a call runs inside the span in which it is made."""
+    with TRACER.start_as_current_span("request") as span:
+        ids = span.get_span_context()
+        return await call() == f"{ids.trace_id} {ids.span_id}"
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_command_runs_inside_its_callers_trace(places, way):
+    async def test(blog):
+        for call in (blog.traced_read, blog.traced_write):
+            traced = [in_own_span(call) for _ in range(1 if "thread" in way else 100)]
+            *are_inside, outside = await asyncio.gather(*traced, call())
+            assert all(are_inside) and outside is None
+        taking = asyncio.ensure_future(in_own_span(blog.traced_take))
+        await until(lambda: waiting_calls(places, way))
+        await blog.offer("job")
+        assert await taking
+
+    run(places, way, Blog, test)
+
+
+def test_ordered_calls_keep_their_own_traces(places):
+    async def test():
+        blog = places.follower.ordered()[Blog]
+        return await asyncio.gather(*[in_own_span(blog.traced_write) for _ in range(3)])
+
+    assert asyncio.run(test()) == [True] * 3
 
 
 def waiting_calls(places, way):

@@ -16,7 +16,7 @@ from pyraft_fast.client._rules import PACKED
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import NoPerm, ReplyError
 from pyraft_fast.machines._values.value_type import PREPARED
-from pyraft_fast.protocol._plain import pack_plain, unpack_plain
+from pyraft_fast.protocol._plain import ENCODED, TRACED, pack_plain, unpack_plain
 
 
 class Till(Machine):
@@ -58,6 +58,9 @@ def nested_tuples(depth):
     "words",
     [
         ["till.pay@1"],
+        ["till.pay@1", pack_plain([1]), "a traceparent", "and more"],
+        ["till.pay@1", msgpack.packb([msgpack.ExtType(ENCODED, b"\x01")])],
+        ["till.pay@1", msgpack.packb([msgpack.ExtType(TRACED, b"\x01")])],
         ["till.pay@1", b"\xc1"],
         ["till.pay@1", pack_plain(5)],
         ["till.pay@1", pack_plain([])],
