@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -16,6 +19,29 @@ from tests.unit.machines.journal import Journal
 
 SCRIPT = "eval return(redis.call('incr','scripted')) 0"
 JOURNAL = [str(ROOT / "tests/unit/machines/journal.py")]
+# Calls until its input ends. Each write must take effect exactly once.
+CALLER = """
+import select, sys
+from journal import Journal
+from pyraft_fast.client import Client
+
+with Client(sys.argv[2]) as client:
+    count = 0
+    while not select.select([sys.stdin], [], [], 0.01)[0]:
+        count += 1
+        assert client[Journal].note(sys.argv[1]) == client[Journal].count(sys.argv[1]) == count
+print(count)
+"""
+
+
+def start_caller(made: Cluster, key: str, env: dict[str, str]) -> subprocess.Popen[bytes]:
+    """Run the Python client of the release that `env` selects."""
+    path = os.pathsep.join([env.get("PYTHONPATH", str(ROOT)), str(Path(JOURNAL[0]).parent)])
+    words = [sys.executable, "-c", CALLER, key, ",".join(node.addr for node in made.nodes)]
+    return subprocess.Popen(
+        words, env=os.environ | {"PYTHONPATH": path}, cwd=made.nodes[0].folder,
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+    )  # fmt: skip
 
 
 def restart_all(made: Cluster, env: dict[str, str]) -> None:
@@ -55,6 +81,7 @@ def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
         restart_all(made, old)
         assert first.info()["raft_level"] == str(level)
         writer = Writer(made.nodes, "journal.note raw", "incr sum", "hset hash:# a b", SCRIPT)
+        callers = [start_caller(made, "old", old), start_caller(made, "new", {})]
         try:
             swap(first, {})
             eventually(lambda: "older release (2, 3)" in refusal(first, "RAFT.UPGRADE"))
@@ -67,6 +94,9 @@ def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
             swap(first, {})
         finally:
             writer.stop()
+            counts = [caller.communicate()[0] for caller in callers]
+        assert [caller.returncode for caller in callers] == [0, 0]
+        assert min(map(int, counts)) > 10
         for node in made.nodes:
             extra = ask(node, "journal.count", "raw") - writer.done["journal.note"]
             assert 0 <= extra <= writer.unknown["journal.note"]

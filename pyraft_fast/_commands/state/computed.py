@@ -109,8 +109,8 @@ def do_part(context: Context, words: Words) -> None:
 
 
 # The node that runs a call produces the bytes for the log, the changes that later calls must see,
-# the number of items changed, and the answer or error.
-Result: TypeAlias = tuple[bytes, list[Any], int, Any]
+# and the answer or error.
+Result: TypeAlias = tuple[bytes, list[Any], Any]
 
 
 class Interrupted(BaseException):

@@ -594,7 +594,7 @@ class Stage:
             if staged.newer_nid and self._executor.has_met_unknown():
                 self._rollout.note_unknown(words[0])
                 return
-            data, changes, _, answer = result
+            data, changes, answer = result
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
             self.times[words[0].lower()].add(took_ns, 1)

@@ -8,7 +8,7 @@ cdef class OpenBatch(CallTally):
     cdef public list ops
     cdef public Py_ssize_t nbytes
     cdef public double born
-    cdef dict traces
+    cdef public dict traces
 
     cdef reset(self)
 
@@ -22,7 +22,7 @@ cdef class SentBatch:
     cdef public list ops
     cdef public double deadline
     cdef list parts
-    cdef bytes traces
+    cdef public bytes traces
 
     cdef add(self, Py_ssize_t count, bytes payload, list ops)
 

@@ -24,7 +24,7 @@ cdef class MachineExecutor(Executor):
 
     cdef _add(self, list changes)
     cpdef tuple end(self)
-    @cython.locals(transaction=MachineTransaction, overlay=Overlay, deltas=list, size=Py_ssize_t)
+    @cython.locals(transaction=MachineTransaction, overlay=Overlay, deltas=list)
     cpdef tuple run(self, words, failure)
     @cython.locals(items=dict, logged=dict, moved=list)
     cdef list _delta(self, Overlay overlay, change)

@@ -96,17 +96,16 @@ class MachineExecutor(Executor):
             finally:
                 transaction.notes.unseal()
             if type(answer) is Wait:
-                return packb([WAIT, _pack_wait(answer), []]), [], 0, answer
+                return packb([WAIT, _pack_wait(answer), []]), [], answer
             is_small = answer is None or (type(answer) is int and answer.bit_length() <= 64)
             if find is not None and not is_small:
                 _check_sendable(name, answer)
-            changes, deltas, size = transaction.captured, [], 0
+            changes, deltas = transaction.captured, []
             for change in changes:
                 overlay = transaction.overlay_of(change[0])
                 # A migration may rename tables, so its overlays do not show what it has changed.
                 is_short = find is not None
                 deltas.append(self._delta(overlay, change) if is_short else _in_full(*change))
-                size += len(change[1]) + len(change[2])
             data = _pack_any([ANSWER if changes else SAME, _pack_answer(answer), deltas])
         except Interrupted:
             raise
@@ -118,7 +117,7 @@ class MachineExecutor(Executor):
             error = failure(unpinned(name.lower()), raised)
         else:
             self._add(changes)
-            return data, changes, size, answer
+            return data, changes, answer
         finally:
             transaction.captured = None
         return _failed(error)
@@ -252,7 +251,7 @@ def _check_sendable(name: str, answer: Any) -> None:
 
 
 def _failed(error: RaftException) -> Result:
-    return _pack_any([ERROR, pack_error(error), []]), [], 0, error
+    return _pack_any([ERROR, pack_error(error), []]), [], error
 
 
 def _in_full(title: str, items: Any, deadlines: Any, removed: Any) -> list[Any]:

@@ -48,7 +48,7 @@ def run(bench: Bench, calls: list[list[Any]]) -> list[Any]:
     """Compute all calls before any is stored, each behind the others in flight."""
     executor, results = bench.versions.executor, []
     for words in calls:
-        executor.begin([[changes] for _, changes, _, _ in results if changes])
+        executor.begin([[changes] for _, changes, _ in results if changes])
         results.append(executor.run(words, lambda name, error: ValueError()))
         executor.end()
     pairs = zip(calls, results, strict=True)
