@@ -264,7 +264,7 @@ class Stage:
         if (incarnation, start) != own_session or self._leads:
             return None
         pending = self._proposer.returned(number)
-        return None if pending is None else Uncomputed(*key, *pending)
+        return None if pending is None else Uncomputed(incarnation, start, number, *pending)
 
     def _follows_in_order(self, staged: Staged) -> bool:
         """Whether the batches that its session needs first are in flight before it.
