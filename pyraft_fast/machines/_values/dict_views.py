@@ -7,6 +7,7 @@ kept. So a search through a million items needs no more memory than one through 
 from __future__ import annotations
 
 from collections.abc import ItemsView, Iterator, KeysView, ValuesView
+from itertools import islice
 from typing import Any
 
 from pyraft_fast._native._borrow import Loop
@@ -37,7 +38,15 @@ class TableValues(ValuesView[Any]):
         return value in iter(self)
 
     def __getitem__(self, at: Any) -> Any:
-        return [*self][at]
+        if type(at) is not int:
+            return [*self][at]
+        table = self._mapping
+        for name in islice(table.in_order(at < 0), ~at if at < 0 else at, None):
+            return self._item(name)
+        raise IndexError("list index out of range")
+
+    def _item(self, name: str) -> Any:
+        return self._mapping.fetch(name)
 
     def _walk(self, backwards: bool) -> Iterator[Any]:
         return _loop(self._mapping, backwards, None)
@@ -49,6 +58,11 @@ class TableItems(TableValues, ItemsView[Any, Any]):
     def __contains__(self, item: Any) -> bool:
         is_known = type(item) is tuple and len(item) == 2 and item[0] in self._mapping
         return is_known and item[1] in (self._mapping[item[0]],)
+
+    def _item(self, name: str) -> Any:
+        table = self._mapping
+        table.has_read_items = True
+        return name if table.has_texts else table.read_key(name), table.fetch(name)
 
     def _walk(self, backwards: bool) -> Iterator[Any]:
         table = self._mapping

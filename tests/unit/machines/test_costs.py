@@ -87,6 +87,7 @@ READS: dict[str, Step] = {
     "get": lambda m, key: (m.rows.get(key), key in m.rows, m.prices.get(Decimal(f"{key}.00"))),
     "len": lambda m, key: (bool(m.rows), len(m.rows.keys()), len(m.counts)),
     "first": lambda m, key: ([*islice(m.rows.values(), 2)], next(reversed(m.rows.items()))),
+    "positions": lambda m, key: (m.rows.values()[0], m.rows.items()[-1]),
     "views": lambda m, key: (key in m.rows.keys(), (key, 0) in m.rows.items()),  # noqa: SIM118
     "seconds_left": lambda m, key: m.rows.seconds_left(key),
     "index get": lambda m, key: (m.by_number.get(key), m.by_double.get(2 * key)),

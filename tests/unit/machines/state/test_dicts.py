@@ -151,3 +151,18 @@ def test_a_pair_of_integers_has_the_same_name_on_the_short_way(key: tuple[int, i
         assert m.t.key_of(name) == m.t.names.key(name) == key
 
     Bench(machine({"t": dict[tuple[int, int], int]}))(check)
+
+
+@pytest.mark.parametrize("at", [0, 2, -1, -3, slice(1, None)])
+def test_values_and_items_can_be_indexed_like_lists(at: Any) -> None:
+    def check(m: Any) -> None:
+        m.t[3] = "c"
+        assert m.t.values()[at] == ["a", "b", "c"][at]
+        assert m.t.items()[at] == [(1, "a"), (2, "b"), (3, "c")][at]
+        for outside in (3, -4):
+            with pytest.raises(IndexError):
+                m.t.values()[outside]
+
+    run = Bench(machine({"t": dict[int, str]}))
+    run(lambda m: m.t.update({1: "a", 2: "b"}))
+    run(check)
