@@ -203,8 +203,7 @@ class StoredDict(StoreView):
             return self.name_of(key)
         if type(key) is tuple and not self.names.root.fits(key):
             return self.name_of(_with_integers(key))
-        is_number = type(key) is float or type(key) is bool
-        if is_number and not self.names.is_simple and not self.names.root.fits(key):
+        if type(key) is float and not self.names.is_simple and not self.names.root.fits(key):
             is_exact = self.transaction.level >= EXACT_VALUES  # 9.0 finds the 9 of `int | None`
             return self.name_of(_with_integers(key) if is_exact else key)
         if type(key) is kind or not self.names.is_simple:

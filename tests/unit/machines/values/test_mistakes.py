@@ -219,6 +219,12 @@ def test_a_tuple_of_floats_finds_the_equal_key(second) -> None:
     )
 
 
+def test_a_float_finds_the_equal_key_of_a_union() -> None:
+    run = Bench(machine({"t": dict[int | None, str]}))
+    run(lambda m: m.t.update({9: "mine"}))
+    assert run(lambda m: repr([m.t.get(9.0), m.t.get(9.5)])) == "['mine', None]"
+
+
 def test_a_timer_is_found_by_a_set_in_any_order() -> None:
     one, other = frozenset([0, 8]), frozenset([8, 0])
     assert str(one) != str(other)
