@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 from pyraft_fast._calling import objects
 from pyraft_fast._calling.answers import unwrap_once
 from pyraft_fast._calling.failures import OURS, failure_of
-from pyraft_fast._calling.methods import MachineCalls
+from pyraft_fast._calling.methods import MachineCalls, OrderedSender
 from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
 from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._calling.sessions import ClusterClock, Sessions
@@ -27,7 +27,7 @@ from pyraft_fast.errors import CommandError, ConfigError, RaftException, ReplyEr
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.protocol._tracing import renamed
-from pyraft_fast.read_level import ReadLevel
+from pyraft_fast.read_level import ReadLevel, parse_level
 
 SAMPLE_SECONDS: Final = 60.0  # how long a sample of the cluster's clock is used
 TIMEOUT_SECONDS_MAX: Final = 24 * 3600.0  # RAFT.ONCE takes no later deadline
@@ -74,6 +74,14 @@ class RetryingCalls(MachineCalls):
                 f"not {timeout!r}"
             )
         super().__init__(find, partial(ask, timeout=timeout))
+
+    def reading(self, level: str) -> MachineCalls:
+        """The same calls, with their own level for reads. Raises ConfigError for an unknown one."""
+        return MachineCalls(self._find, partial(self._ask, level=parse_level(level)))
+
+    def ordered(self) -> OrderedSender:
+        """The same calls, each sent when the one before it is answered."""
+        return OrderedSender(self._find, self._ask)
 
 
 class ProgramCall(PendingCall):

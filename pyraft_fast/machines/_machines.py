@@ -26,6 +26,7 @@ from pyraft_fast.machines._versions.catalog import entry_of
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.registry import Registry
 from pyraft_fast.machines._versions.release import classes_of
+from pyraft_fast.protocol._tracing import renamed
 
 M = TypeVar("M", bound=Machine)
 
@@ -205,7 +206,7 @@ class Machines:
 
     def submit_pinned(self, submit: Callable[[list[Any]], Future], words: list[Any]) -> Future:
         """Call `submit`, so that this program's call gets its own meaning or is refused."""
-        return submit([self.methods[words[0]][1], *words[1:]])
+        return submit([renamed(words[0], self.methods[words[0]][1]), *words[1:]])
 
     def reading(
         self, kind: type[M], look: Callable[[M], Any],

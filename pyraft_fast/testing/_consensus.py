@@ -188,6 +188,7 @@ class InMemoryConsensus:
         return {
             "role": role.role, "term": role.term, "leader": role.leader_nid,
             "leader_addr": role.leader_addr, "commit": self._published or 0, "cluster": CLUSTER,
+            "last": self._published or 0, "stable": self._published or 0,
             "voters": [*map(str, group.numbers)], "learners": [],
             "clock_ms": now_ms, "steady_ms": now_ms, "clock_shift_ms": 0, "clock_is_sure": True,
         }  # fmt: skip

@@ -97,6 +97,30 @@ def test_a_write_whose_answers_are_lost_takes_effect_once(cluster: Cluster) -> N
     assert cluster.node.retrying().sync[Counter].up() == 2
 
 
+def test_retried_calls_can_keep_their_order(cluster: Cluster) -> None:
+    lose_answers(cluster.node, 3)
+    counter = cluster.node.retrying().ordered()[Counter]
+    answers = [counter.up(), counter.get(), counter.up()]
+    cluster.pass_time(5)
+    assert [answer.get() for answer in answers] == [1, 1, 2]
+
+
+def test_retried_reads_can_have_their_own_level(cluster: Cluster) -> None:
+    calls = cluster.node.retrying(5)
+    calls.sync[Counter].up()
+    with cluster.cut(2, 3):
+        assert calls.reading("local").sync[Counter].get() == 1
+        with pytest.raises(Unavailable):
+            calls.sync[Counter].get()
+
+
+def test_no_disk_is_reported_as_stuck_while_time_passes(cluster: Cluster, caplog) -> None:
+    for _ in range(20):
+        cluster[Counter].up()
+        cluster.pass_time(1)
+    assert "disk" not in caplog.text
+
+
 def test_a_command_that_the_owner_of_the_node_lacks_is_tried_again(cluster: Cluster) -> None:
     submit, errors = (
         cluster.node.engine.submit_here,
