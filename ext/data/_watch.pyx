@@ -128,6 +128,7 @@ cdef inline bint has_parts(value) noexcept:
 
 
 @cython.final
+@cython.internal
 @cython.no_gc  # only its `FieldWatch` refers to it, and that is dropped when the command ends
 cdef class Watched:
     """One value, and what its indexed fields were."""
@@ -223,6 +224,7 @@ cdef class Watched:
 
 
 @cython.final
+@cython.internal
 cdef class Plan:
     """The probes of many values for one index, side by side, so that they are quick to check."""
 

@@ -94,7 +94,7 @@ class Flight:
         result = self.executor.run(words, _raise)
         self.executor.end()
         self.sent.append((words, result))
-        return result[3]
+        return result[2]
 
     def apply(self, count: int) -> None:
         for _ in range(min(count, len(self.sent))):
