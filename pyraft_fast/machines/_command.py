@@ -22,7 +22,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.protocol._tracing import TracedName
+from pyraft_fast.protocol._tracing import TracedName, renamed
 
 WATCHED_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
 
@@ -172,6 +172,7 @@ class MachineCommand:
             logged = unpackb(packb(words))  # a tuple in an argument of type Any becomes a list
         except CommandError:
             return NotImplemented
+        logged[0] = renamed(words[0], logged[0])
         answer = self._executor.dry_run(run.dry_run, logged)
         if answer is NotImplemented:  # or 20 queued calls would all run twice, without a break
             self._executor.idle.discard(self._name)

@@ -220,6 +220,13 @@ def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-1000:]
 
 
+def test_compiled_modules_take_the_name_of_a_traced_call() -> None:
+    """It is a subclass of str, which a variable of that C type refuses."""
+    tests_of_traces = "tests/unit/calling/test_every_way.py", "-k", "its_callers_trace"
+    done = run("-m", "pytest", "-q", "-p", "no:cacheprovider", *tests_of_traces)
+    assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-1000:]
+
+
 @pytest.mark.timeout(1300)
 def test_compiled_modules_match_their_sources_in_the_simulator() -> None:
     """The runs match step for step, and every step is checked."""

@@ -60,7 +60,6 @@ cdef class Proposer:
     cdef unsigned long long _returned_number
 
     cpdef write(self, Origin origin, words, long long offset)
-    @cython.locals(name=str)
     cdef _note_calls(self, OpenBatch batch, offset, words)
     cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
     @cython.locals(most=Py_ssize_t, is_long=cython.bint)

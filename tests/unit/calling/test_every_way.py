@@ -108,6 +108,10 @@ class Blog(Machine):
     def traced_write(self) -> str | None:
         return parent_span()
 
+    @write(idle=True)
+    def traced_idle(self) -> str | None:
+        return parent_span()
+
     @write(waits=True)
     def traced_take(self) -> str | None:
         if not self.jobs:
@@ -279,10 +283,11 @@ async def in_own_span(call):
 @pytest.mark.parametrize("way", WAYS)
 def test_a_command_runs_inside_its_callers_trace(places, way):
     async def test(blog):
-        for call in (blog.traced_read, blog.traced_write):
+        for call in (blog.traced_read, blog.traced_write, blog.traced_idle):
             traced = [in_own_span(call) for _ in range(1 if "thread" in way else 100)]
             *are_inside, outside = await asyncio.gather(*traced, call())
             assert all(are_inside) and outside is None
+            assert await in_own_span(call)
         taking = asyncio.ensure_future(in_own_span(blog.traced_take))
         await until(lambda: waiting_calls(places, way))
         await blog.offer("job")
