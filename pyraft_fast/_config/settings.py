@@ -80,7 +80,8 @@ def number(least: int, most: int, unit: str) -> Callable[[object], int]:
                 found = int(value)
         if type(found) is not int or not least <= found <= most:
             upward = "on" if most == COMMANDS_MAX else f"to {most}"
-            raise ConfigError(f"{_shown(value)} is not a number of {unit} from {least} {upward}")
+            wanted = f"a whole number of {unit} from {least} {upward}"
+            raise ConfigError(f"{_shown(value)} is not {wanted}")
         return found
 
     return read
