@@ -21,7 +21,7 @@ cdef class Stage:
     cdef Applier _applier
     cdef readonly Executor _executor
     cdef object _host, _loop, _results, _reader, _proposer, _serials, _resumed_term
-    cdef object _ended_timer_round, _open_timer
+    cdef object _ended_timer_round
     cdef list _outgoing
     cdef bint _leads, _is_resting
     cdef double _paused_until
@@ -37,7 +37,6 @@ cdef class Stage:
     @cython.locals(progress=Progress)
     cdef _join(self, Staged opened, Staged staged, dict calls)
     cdef bint _may_stay_open(self, Staged staged, Progress progress) except -1
-    cdef _open(self, Staged staged)
     @cython.locals(staged=Staged)
     cdef _close_open(self)
     @cython.locals(sent=Staged)

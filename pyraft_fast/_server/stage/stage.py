@@ -7,8 +7,8 @@ with. Calls see the stored state plus the changes in flight. Nothing here is nee
 entry names the state that it was computed from (`state.computed`), and if it is skipped, the stage
 runs its calls again.
 
-Batches that consist of calls share an entry. While earlier entries are in flight, the newest stays
-*open* for a moment, so that the calls of all nodes pay for one round of replication together.
+Batches that consist of calls share an entry. The newest entry stays *open* while more of them are
+queued, whichever nodes they come from. It never waits for any.
 
 While a program is rolled out, code that knows the added fields runs a write (`upgrades.rollout`):
 
@@ -79,10 +79,8 @@ ITEM_BYTES: Final = 256  # that a changed item takes while it is in flight, besi
 PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
 ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
 RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
-OPEN_SECONDS: Final = 0.002  # that an entry waits for more batches, while others are in flight
-OPEN_CALLS_MAX: Final = 64  # an entry with so many takes no more
+OPEN_CALLS_MAX: Final = 64  # an entry with so many takes no further batch
 OPEN_BYTES_MAX: Final = 256 * KIB  # nor does one whose calls and results are so long
-OPEN_MARGIN_MS: Final = 1000  # nor one that an item's expiry could void
 MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
 KEEP_NUMBER: Final = (Wait, *SURELY_NOT)  # answers after which RAFT.ONCE may run a write again
 EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
@@ -109,7 +107,7 @@ class Stage:
     - All but the queued batches are in `_flight`, in the order of their entries. Each was computed
       from the state that the one before it leaves, so if one is skipped, all start over.
     - Only the last one can be computing, be returned, or have parts to send. It is then a barrier.
-    - Only the last one can be open. It is sealed before another one starts.
+    - Only the last one can be open. It is sealed before another one starts, or `run` returns.
     - A change of leader empties the stage. The batches' own nodes send them again.
     """
 
@@ -138,7 +136,6 @@ class Stage:
         self._leads = False
         self._queue: dict[Key, Staged] = {}
         self._flight: deque[Staged] = deque()
-        self._open_timer: asyncio.TimerHandle | None = None  # while an entry may stay open
         self._outgoing: list[Any] | None = None  # the entries of this turn, while it lasts
         self._serials = count()
         self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
@@ -320,7 +317,7 @@ class Stage:
     def _run(self) -> None:
         self._retire()
         flight, until = self._flight, self._monotonic() + SLICE_SECONDS
-        if flight and flight[-1].progress is not None and not flight[-1].is_open:
+        if flight and flight[-1].progress is not None:
             self._compute(flight[-1], flight[-1].progress)
         elif flight and flight[-1].parts:
             self._send_part(flight[-1])
@@ -334,8 +331,7 @@ class Stage:
             if self._monotonic() > until:
                 self.soon()
                 break
-        if len(flight) == 1 or self._open_timer is None:
-            self._close_open()
+        self._close_open()
         self.is_busy = bool(self._queue or flight)
 
     def _is_known(self, staged: Staged) -> bool:
@@ -448,21 +444,9 @@ class Stage:
         self._compute(opened, progress)
 
     def _may_stay_open(self, staged: Staged, progress: Progress) -> bool:
-        if progress.until_ms and progress.until_ms < progress.now_ms + OPEN_MARGIN_MS:
-            return False
         if staged.payload_bytes + progress.results_bytes >= OPEN_BYTES_MAX:
             return False
         return len(progress.words) < OPEN_CALLS_MAX and self._may_share(staged)
-
-    def _open(self, staged: Staged) -> None:
-        """Let more batches join an entry, until those before it are applied or its time is up."""
-        staged.is_open = True
-        if self._flight and self._flight[0] is not staged and self._open_timer is None:
-            self._open_timer = self._loop.call_later(OPEN_SECONDS, self._end_open_time)
-
-    def _end_open_time(self) -> None:
-        self._open_timer = None
-        self.run()
 
     def _close_open(self) -> None:
         """Propose the open entry, if there is one."""
@@ -549,16 +533,13 @@ class Stage:
         if progress.done < len(progress.words):
             return
         if self._may_stay_open(staged, progress):
-            self._open(staged)
+            staged.is_open = True
         else:
             self._finish(staged, progress)
 
     def _finish(self, staged: Staged, progress: Progress) -> None:
         """Seal an entry whose calls have all run."""
         staged.progress, staged.is_open = None, False
-        if self._open_timer is not None:
-            self._open_timer.cancel()
-            self._open_timer = None
         staged.took_ms = int((self._monotonic() - progress.began) * 1000)
         data = progress.encode(staged.is_change_set)
         staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]

@@ -64,7 +64,7 @@ class Staged(CallTally):
         self.keys = [self.key]
         self.payload_bytes = len(batch.payload)
         self.is_change_set = False
-        self.is_open = False  # its calls have run, and it waits for more batches
+        self.is_open = False  # its calls have run, and another batch may join it
         self.is_repeated = False  # an entry with this batch was skipped, so it gets one of its own
         self.misses = 0  # how often an item expired before the entry was stamped
         self.took_ms = 0

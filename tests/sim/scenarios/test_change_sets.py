@@ -84,17 +84,15 @@ def test_the_calls_of_several_nodes_share_an_entry(cluster: Cluster) -> None:
     assert counts(cluster) == [2, 2, 2]
 
 
-def test_calls_gather_behind_an_entry_in_flight_for_a_moment(cluster: Cluster) -> None:
+def test_no_call_waits_for_others_to_join_its_entry(cluster: Cluster) -> None:
     leader, answers = cluster.leader(), []
     for follower in cluster.followers():
         cluster.pause(follower)
     last = leader.raft.log.last
-    for _ in range(3):
+    for count in (1, 2, 3):
         answers.append(leader.host[Tickets].take("ann"))
         cluster.run(0.0005)
-    assert leader.raft.log.last == last + 1
-    cluster.run(0.003)
-    assert leader.raft.log.last == last + 2
+        assert leader.raft.log.last == last + count
     cluster.resume()
     assert [cluster.wait(answer) for answer in answers] == [1, 2, 3]
 
