@@ -189,10 +189,16 @@ def test_a_folder_relative_to_one_that_is_gone_is_refused(
             ["fly"],
             "'fly' is not a command; the commands are backup, bench, dev, dump, import, ",
         ),
-        (["-a", "127.0.0.1:5010", "--log-max", "0"], "--log-max: '0' is not a number"),
+        (["-a", "127.0.0.1:5010", "--log-max", "0"], "--log-max: '0' is not a whole number"),
         (["-a", "127.0.0.1:5010", "--requirepass", ""], "--requirepass: the password is empty"),
-        (["-a", "127.0.0.1:5010", "--heartbeat-ms", "5"], "--heartbeat-ms: '5' is not a number"),
-        (["-a", "127.0.0.1:5010", "--heartbeat-ms", "x"], "'x' is not a whole number of milliseconds"),
+        (
+            ["-a", "127.0.0.1:5010", "--heartbeat-ms", "5"],
+            "--heartbeat-ms: '5' is not a whole number",
+        ),
+        (
+            ["-a", "127.0.0.1:5010", "--heartbeat-ms", "x"],
+            "'x' is not a whole number of milliseconds",
+        ),
         (["-a", "127.0.0.1:5010", "--election-ms", "600000-700000"], "no more than 600000"),
         (
             ["-a", "127.0.0.1:5010", "-e", "2/there"],
