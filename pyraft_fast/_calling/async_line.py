@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Awaitable
 from typing import Any, Protocol, TypeVar
 
+from pyraft_fast._calling.pending import GATHERED_MAX
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.errors import ProtocolError
@@ -45,7 +46,7 @@ class AsyncLine(asyncio.BufferedProtocol):
         self._last_contact = 0.0  # when data last arrived, or when waiting began
         self._is_last = False  # close after the last pending reply
         self._timer: asyncio.TimerHandle | None = None
-        self._out: list[bytes] = []  # written at the end of this loop iteration
+        self._out: list[bytes] = []  # written at the end of this loop iteration at the latest
         self._loop = asyncio.get_running_loop()
         self._transport: Any = None
 
@@ -85,10 +86,12 @@ class AsyncLine(asyncio.BufferedProtocol):
         if not self._out:
             self._loop.call_soon(self._write)
         self._out.append(data)
+        if len(self._out) >= GATHERED_MAX:
+            self._write()
 
     def _write(self) -> None:
         data, self._out = b"".join(self._out), []
-        if self.is_open:
+        if data and self.is_open:
             self._transport.write(data)
 
     def _check_silence(self) -> None:

@@ -20,6 +20,9 @@ from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 
 UNDER_WAY_MAX: Final = 1000  # calls in flight that need a place; further ones queue
+# Calls that leave together. If all of a turn did, the node would idle while a program makes them,
+# and the program while the node runs them.
+GATHERED_MAX: Final = 16
 ARMED_SECONDS_MAX: Final = 1.0  # so that no timer outlives the last call for long
 SCAN_SECONDS: Final = 0.00001  # between two looks at the deadlines, for each call
 

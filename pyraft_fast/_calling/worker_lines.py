@@ -29,7 +29,7 @@ from typing import Any, Final
 from pyraft_fast._calling import objects
 from pyraft_fast._calling.answers import decode_resp
 from pyraft_fast._calling.failures import OURS, failure_of
-from pyraft_fast._calling.pending import PendingCall
+from pyraft_fast._calling.pending import GATHERED_MAX, PendingCall
 from pyraft_fast._calling.worker_frames import (
     ERROR,
     INTEREST,
@@ -92,7 +92,7 @@ class WorkerLine:
     def send(self, call: PendingCall, message: list[Any], may_gather: bool) -> None:
         """Send an attempt, whose number `message` lacks.
 
-        With `may_gather`, this is the thread of `loop`. The calls of one turn then leave together,
+        With `may_gather`, this is the thread of `loop`. The calls of one turn then leave in groups,
         unless there is no other one in flight.
         """
         message[1] = call.number = next(self._numbers)
@@ -101,7 +101,7 @@ class WorkerLine:
         except (TypeError, ValueError, RecursionError) as error:
             call.finish(CommandError(f"{call.operation.name} cannot be sent: {error}"))
             return
-        is_alone = not self.calls
+        may_wait = may_gather and bool(self.calls)
         call.carrier = self
         self.calls[call.number] = call
         self._messages.append(packed)
@@ -109,7 +109,7 @@ class WorkerLine:
             self.interest_changed(call)
         if not self.is_open:
             self.close()
-        elif is_alone or not may_gather or self.loop is None:
+        elif not may_wait or self.loop is None or len(self._messages) >= GATHERED_MAX:
             self.flush()
         elif not self._is_flush_due:
             self._is_flush_due = True

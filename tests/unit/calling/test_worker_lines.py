@@ -63,6 +63,21 @@ def test_the_callers_own_thread_reads_the_answer(worker, monkeypatch):
     assert threading.get_ident() in readers
 
 
+def test_the_calls_of_one_turn_leave_in_groups(worker, monkeypatch):
+    sizes, frame_of = [], worker_lines.frame_of
+
+    def noting(messages):
+        sizes.append(len(messages))
+        return frame_of(messages)
+
+    async def call():
+        await asyncio.gather(*[worker[Counter].echo(b"a") for _ in range(40)])
+
+    monkeypatch.setattr(worker_lines, "frame_of", noting)
+    asyncio.run(call())
+    assert sum(sizes) == 40 and max(sizes) == worker_lines.GATHERED_MAX
+
+
 def test_a_coroutine_may_block_on_its_own_call(worker):
     async def block():
         first, second = worker[Counter].up(), worker[Counter].up()
