@@ -123,6 +123,15 @@ cdef inline PyObject *attributes_of(PyObject *owner) noexcept:
     return NULL if place == NULL else place[0]
 
 
+cdef bint is_among_parts(PyObject *attributes, Probe *probe) noexcept:
+    """Whether an object's dict is one of its parts. Python 3.13 lists only the values in it."""
+    if probe.kind == PARTS:
+        for part in <list>probe.expected:
+            if <PyObject *>part == attributes:
+                return True
+    return False
+
+
 cdef inline bint has_parts(value) noexcept:
     return Py_TYPE(<PyObject *>value).tp_flags & Py_TPFLAGS_HAVE_GC
 
@@ -194,6 +203,7 @@ cdef class Watched:
             return
         seen.add(id(value))
         parts = []
+        attributes_of(<PyObject *>value)  # this makes its dict, which would count as a change later
         each_part(<PyObject *>value, <visitproc>list_part, <void *>parts)
         self.add(PARTS, indexes, value, None, parts)
         for part in parts:
@@ -216,9 +226,9 @@ cdef class Watched:
         for at in range(self.size):
             if self.probes[at].owner != value and Py_REFCNT(self.probes[at].owner) > OWN_REFERENCES:
                 return True
-            if self.probes[at].kind == FIELD:  # it may have kept `vars(order)`
-                attributes = attributes_of(self.probes[at].owner)
-                if attributes != NULL and Py_REFCNT(attributes) > 1:
+            attributes = attributes_of(self.probes[at].owner)  # it may have kept `vars(order)`
+            if attributes != NULL and Py_REFCNT(attributes) > 1:
+                if not is_among_parts(attributes, &self.probes[at]):  # or it has its own probe
                     return True
         return False
 
