@@ -130,7 +130,7 @@ class ProgramSender(Sender):
         """Call a machine's command, and retry it for `timeout` seconds unless that is None."""
         engine, name = self.node.engine, words[0]
         method, pinned = self.node.machines.methods[name]
-        words[0] = pinned if type(name) is str else renamed(name, pinned)
+        words[0] = renamed(name, pinned)
         if timeout is None and (engine.remote is None or engine.elsewhere() is None):
             if method.is_write:
                 return engine.submit(words)  # type: ignore[no-any-return]

@@ -22,7 +22,6 @@ cdef class MachineExecutor(Executor):
     cdef long long _calls, _seeded
     cdef bint _watches_unknown, _has_met_unknown
 
-    cdef _add(self, list changes)
     cpdef tuple end(self)
     @cython.locals(transaction=MachineTransaction, overlay=Overlay, deltas=list)
     cpdef tuple run(self, words, failure)

@@ -72,9 +72,6 @@ class MachineExecutor(Executor):
         self._transaction.thread = get_ident()
         self._in_flight.begin(in_flight)
 
-    def _add(self, changes: list[Any]) -> None:
-        self._in_flight.add(changes)
-
     def end(self) -> tuple[bool, int]:
         self._watches_unknown = False
         return self._in_flight.end()
@@ -116,7 +113,7 @@ class MachineExecutor(Executor):
         except BaseException as raised:  # SystemExit too
             error = failure(unpinned(name.lower()), raised)
         else:
-            self._add(changes)
+            self._in_flight.add(changes)
             return data, changes, answer
         finally:
             transaction.captured = None
