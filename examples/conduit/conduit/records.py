@@ -1,4 +1,4 @@
-"""What is stored. Records refer to each other by id, like the rows of tables."""
+"""The stored records. They refer to each other by id, like the rows of tables."""
 
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,4 +1,4 @@
-"""What the API takes and answers. Commands use the same classes, so routes only pass them on."""
+"""The API's requests and answers. Commands use the same classes, so routes only pass them on."""
 
 from datetime import datetime
 

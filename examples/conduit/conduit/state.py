@@ -232,7 +232,7 @@ class Conduit(Machine):
         except NotFound:
             return self._listing([], 0, me)
 
-        # Where no index covers the filters, start from the articles of one user, which are few.
+        # If no index covers the filters, start from the articles of one user, which are few.
         if fan:
             favorites = self.favorites_by_user[fan.id].values()
             articles = [self.articles[favorite.article_id] for favorite in favorites]

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction
 
-# What one call has captured: the title, items, deadlines and removed names of each store.
+# The captured changes of one call: the title, items, deadlines and removed names of each store.
 CallChanges: TypeAlias = list[Any]
 
 
