@@ -33,8 +33,8 @@ def bench(folder: Path, *flags: str) -> subprocess.Popen[str]:
 @pytest.mark.parametrize(
     "expected",
     [
-        {"table": 30, "program": 15, "idle": 6, "million": 7, "failover": 1},
-        {"commands": 40, "custom": 4, "latency": 15, "pauses": 6, "waiting": 4, "start": 2},
+        {"table": 48, "program": 15, "idle": 6, "million": 7, "failover": 1},
+        {"commands": 36, "custom": 9, "latency": 15, "pauses": 6, "waiting": 4, "start": 2},
         {"snapshot": 18},
     ],
     ids=["manual", "others", "snapshot"],

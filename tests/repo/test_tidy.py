@@ -86,7 +86,7 @@ def test_no_module_is_an_orphan() -> None:
     entries |= {"growth", "idle", "storage", "waiting"}  # public paths of private modules
     entries |= {"purity"}  # programs of earlier releases import it
     entries |= {
-        "cas_node",
+        "quota_node",
         "shop",
         "program",
         "syncobj_driver",

@@ -8,5 +8,5 @@ and INFO. No node internals are imported, so no figure depends on them.
 - `session`: starts servers, measures them in turn, and keeps the figures
 - `servers`, `processes`: each kind of server, and the processes that it consists of
 - `workloads`, `generator`, `protocols`: the requests, and the clients that send them
-- `program`, `cas_node`, `syncobj_driver`: programs that are started as servers
+- `program`, `quota_node`, `syncobj_driver`: programs that are started as servers
 """

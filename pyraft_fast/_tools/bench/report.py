@@ -25,6 +25,7 @@ DETAILS: Final = {
 }
 LEGEND: Final = (
     "Parentheses give the ratio to Valkey or Redis, or with --before to the other build. "
+    "Valkey and Redis run a Lua script in place of a Python handler or a typed machine. "
     "CPU times are per request, over all processes."
 )
 STYLE: Final = """

@@ -213,7 +213,7 @@ class Etcd(Server):
 
 
 class Pyraft(Server):
-    """PyPI's pyraft, which keeps nothing on disk."""
+    """PyPI's pyraft, which never syncs its log, and reads its own data without asking others."""
 
     def __init__(self, nodes: int, python: str) -> None:
         super().__init__(f"pyraft, {nodes} nodes" if nodes > 1 else "pyraft, 1 node", nodes)
@@ -234,7 +234,7 @@ class Pyraft(Server):
 
 
 class Pysyncobj(Server):
-    """Three nodes of PySyncObj in memory. It has no client protocol, so its leader loads itself."""
+    """Three nodes of PySyncObj. It has no client protocol, so its leader loads itself."""
 
     is_interactive = True
 
@@ -280,7 +280,7 @@ def make_server(name: str, peer_python: str) -> Server:
     match name.split("-"):
         case ["ours", nodes, *reads]:
             return Cluster(int(nodes), reads="".join(reads))
-        case ["cas_node" | "program" | "shop" as module, nodes]:
+        case ["quota_node" | "program" | "shop" as module, nodes]:
             return Cluster(int(nodes), f"{__package__}.{module}")
         case ["redis", *always]:
             return Redis(is_synced=bool(always))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import importlib
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -18,12 +19,13 @@ from pyraft_fast._tools.bench.workloads import Workload
 REDIS: Final = ("redis-always", "redis")
 ONE_NODE: Final = (*REDIS, "ours-1")
 USUAL: Final = (*REDIS, "ours-1", "ours-3")
+WITH_QUOTAS: Final = (*REDIS, "quota_node-1", "quota_node-3")
 PIPELINE: Final = 16
 PEER_KEYS: Final = 1000  # few, since some peers take a minute for more
 DATA_BYTES_MAX: Final = 64 << 20  # of all large values together
 COMMANDS: Final = (
     "INCR", "MSET", "RPUSH and LPOP", "LRANGE", "SADD and SREM", "SISMEMBER", "ZINCRBY", "XADD",
-    "EVAL", "PUBLISH",
+    "PUBLISH",
 )  # fmt: skip
 VALUE_TYPES: Final = {
     "string of 64 bytes": workloads.SET,
@@ -43,6 +45,8 @@ def _rates(session: Session, names: Sequence[str], rows: dict[str, Workload]) ->
 
 
 def _load(workload: Workload, server: Server, seconds: float, rate: float = 0) -> Run:
+    if isinstance(server, Redis) and workload.name in workloads.PYTHON_COMMANDS:
+        workload = dataclasses.replace(workload, name="Lua script")
     server.prepare(workload)
     meter = CpuMeter(server.pids())
     run = server.load(workload, seconds, rate)
@@ -57,14 +61,20 @@ def _both_depths(keys: int, *names: str) -> dict[str, Workload]:
     return _rows(*(Workload(name, keys, depth=depth) for name in names for depth in (1, PIPELINE)))
 
 
+def _three_loads(keys: int, name: str) -> dict[str, Workload]:
+    return _rows(Workload(name, keys, clients=1)) | _both_depths(keys, name)
+
+
 def _table(session: Session) -> None:
-    load = partial(Workload, keys=session.options.keys)
+    keys = session.options.keys
+    load = partial(Workload, keys=keys)
     rows = _rows(
         *(load(name, clients=1) for name in ("GET", "SET", "transaction")),
         *(load(name) for name in ("GET", "SET")),
         *(load(name, depth=PIPELINE) for name in ("GET", "SET", "transaction", "HGETALL", "HSET")),
     )
-    _rates(session, USUAL, rows)
+    _rates(session, USUAL, rows | _three_loads(keys, "Lua script"))
+    _rates(session, WITH_QUOTAS, _three_loads(keys, "Python handler"))
 
 
 def _program(session: Session) -> None:
@@ -128,7 +138,7 @@ def _commands(session: Session) -> None:
 
 
 def _custom(session: Session) -> None:
-    _rates(session, ["cas_node-3"], _both_depths(session.options.keys, "SET", "CAS"))
+    _rates(session, WITH_QUOTAS, _three_loads(session.options.keys, "typed machine"))
 
 
 def _follower(session: Session) -> None:
@@ -139,7 +149,8 @@ def _follower(session: Session) -> None:
 
 def _peers(session: Session) -> None:
     names = (*USUAL, "etcd", "pyraft-1", "pyraft-3", "pysyncobj")
-    _rates(session, names, _both_depths(min(session.options.keys, PEER_KEYS), "SET", "GET"))
+    keys = min(session.options.keys, PEER_KEYS)
+    _rates(session, names, _three_loads(keys, "SET") | _three_loads(keys, "GET"))
 
 
 def _nodes(session: Session) -> None:

@@ -3,6 +3,10 @@
     python syncobj_driver.py SELF OTHER ...
 
 This script is self-contained, because it runs in whichever interpreter has PySyncObj.
+
+By default PySyncObj sends its entries every 0.1 s, so a lone writer gets ten writes a second. We
+give it the settings that suit each load, and its most durable storage: a journal, which it writes
+through a memory map and does not sync.
 """
 
 from __future__ import annotations
@@ -12,10 +16,26 @@ import queue
 import random
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
 TIMEOUT_SECONDS = 30
+BATCH_SECONDS = 0.001  # both 0.2 ms and 5 ms give lower rates
+
+
+@contextmanager
+def batching(conf: Any) -> Iterator[None]:
+    """Send entries in frequent batches. An idle node must not, or it would slow the next server."""
+    idle_periods = conf.appendEntriesPeriod, conf.autoTickPeriod
+    conf.appendEntriesPeriod = conf.autoTickPeriod = BATCH_SECONDS
+    conf.appendEntriesUseBatch = True
+    try:
+        yield
+    finally:
+        conf.appendEntriesPeriod, conf.autoTickPeriod = idle_periods
+        conf.appendEntriesUseBatch = False
 
 
 def load(data: Any, seconds: float, in_flight: int, keys: int, value_bytes: int) -> dict[str, Any]:
@@ -45,14 +65,22 @@ def load(data: Any, seconds: float, in_flight: int, keys: int, value_bytes: int)
 
 def main() -> None:
     """Run the node until its input ends."""
-    from pysyncobj import SyncObj  # type: ignore[import-not-found]
+    from pysyncobj import SyncObj, SyncObjConf  # type: ignore[import-not-found]
     from pysyncobj.batteries import ReplDict  # type: ignore[import-not-found]
 
     data = ReplDict()
-    node = SyncObj(sys.argv[1], sys.argv[2:], consumers=[data])
+    conf = SyncObjConf(journalFile="journal", fullDumpFile="dump", appendEntriesUseBatch=False)
+    node = SyncObj(sys.argv[1], sys.argv[2:], conf, consumers=[data])
     for question in map(json.loads, sys.stdin):
-        state = {"is_ready": node.isReady(), "is_leader": str(node._getLeader()) == sys.argv[1]}
-        sys.stdout.write(json.dumps(load(data, **question) if question else state) + "\n")
+        if not question:
+            is_leader = str(node._getLeader()) == sys.argv[1]
+            answer = {"is_ready": node.isReady(), "is_leader": is_leader}
+        elif question["in_flight"] == 1:
+            answer = load(data, **question)
+        else:
+            with batching(conf):
+                answer = load(data, **question)
+        sys.stdout.write(json.dumps(answer) + "\n")
         sys.stdout.flush()
 
 

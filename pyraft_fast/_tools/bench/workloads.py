@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import hashlib
 import shlex
 from typing import Final, NamedTuple
 
@@ -14,7 +15,16 @@ FIVE: Final = [f"{letter}:{NUMBER}" for letter in "abcde"]
 NEW_HASH: Final = f"HSET hash:{NUMBER} " + " ".join(f"{word[0]} {word}" for word in FIVE)
 NEW_SET: Final = f"SADD set:{NUMBER} " + " ".join(FIVE)
 NEW_ZSET: Final = f"ZADD zset:{NUMBER} " + " ".join(f"{n} {word}" for n, word in enumerate(FIVE))
-SCRIPT: Final = "redis.call('INCR', KEYS[1]) return redis.call('PEXPIRE', KEYS[1], ARGV[1])"
+QUOTA_MAX: Final = 10**9
+SCRIPT: Final = (
+    "local used = (redis.call('GET', KEYS[1]) or 0) + ARGV[1] "
+    f"if used > {QUOTA_MAX} then return -1 end "
+    "redis.call('SET', KEYS[1], used) "
+    "return used"
+)
+SCRIPT_SHA: Final = hashlib.sha1(SCRIPT.encode(), usedforsecurity=False).hexdigest()
+CHARGE: Final = f"quota:{NUMBER} 3"  # the arguments of that script
+PYTHON_COMMANDS: Final = ("Python handler", "typed machine")  # the same logic; see `quota_node`
 
 
 class Request(NamedTuple):
@@ -42,9 +52,10 @@ REQUESTS: Final = {
     "SISMEMBER": Request(f"SISMEMBER set:{NUMBER} c:{NUMBER}", NEW_SET),
     "ZINCRBY": Request(f"ZINCRBY zset:{NUMBER} 1 c:{NUMBER}", NEW_ZSET),
     "XADD": Request(f"XADD stream MAXLEN ~ 10000 * field {VALUE}"),
-    "EVAL": Request(f'EVAL "{SCRIPT}" 1 limit:{NUMBER} 60000'),
     "PUBLISH": Request(f"PUBLISH news {VALUE}"),
-    "CAS": Request(f"CAS key:{NUMBER} {VALUE} {VALUE}", SET),
+    "Lua script": Request(f"EVALSHA {SCRIPT_SHA} 1 {CHARGE}", f'EVAL "{SCRIPT}" 1 {CHARGE}'),
+    "Python handler": Request(f"CHARGE {CHARGE}", f"CHARGE {CHARGE}"),
+    "typed machine": Request(f"QUOTA.CHARGE {CHARGE}", f"QUOTA.CHARGE {CHARGE}"),
     "SET and GET": Request(f"{SET}; GET key:{NUMBER}"),
 }
 

@@ -219,7 +219,7 @@ def test_a_group_serves_nobody_until_it_has_joined(tmp_path, secret):
 @pytest.mark.long
 def test_a_program_with_handlers_does_not_become_a_group(tmp_path):
     with groups(tmp_path, 0) as made:
-        node = made.add(program=("-m", "pyraft_fast._tools.bench.cas_node")).nodes[0]
+        node = made.add(program=("-m", "pyraft_fast._tools.bench.quota_node")).nodes[0]
         eventually(lambda: "the keys of handler" in node.text(), what=node.text)
 
 
