@@ -8,7 +8,7 @@ stream. An empty stream keeps its key, as in Redis.
 from __future__ import annotations
 
 import sys
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from pyraft_fast._commands.data.stream_ids import read_end, read_id, read_start, shown_id
 from pyraft_fast._commands.notifications import events
@@ -45,39 +45,44 @@ def shown(entry: Entry) -> list[object]:
     return [shown_id(entry[0]), entry[1:]]
 
 
-class Trim(NamedTuple):
+class Trim:
     """How to trim a stream: down to `length` or, if that is None, up to `least_id`."""
 
-    length: int | None
-    least_id: int
-    whole: bool  # remove only whole blocks
-    limit: int  # the most entries to remove; 0 means no limit
+    def __init__(self, length: int | None, least_id: int, whole: bool, limit: int) -> None:
+        self.length = length
+        self.least_id = least_id
+        self.whole = whole  # remove only whole blocks
+        self.limit = limit  # the most entries to remove; 0 means no limit
 
     def run(self, value: Stream) -> int:
         """Trim the stream, and return the number of entries removed."""
-        return value.trim(*self)
+        return value.trim(self.length, self.least_id, self.whole, self.limit)
 
 
-class Options(NamedTuple):
-    """The options of XADD or XTRIM."""
+class Options:
+    """The options of XADD or XTRIM. A named tuple would take ten times as long to create."""
 
-    end: int  # the index of the first word after the options
-    trim: Trim | None
-    makes: bool  # create the stream if it is missing
-    wanted: int = _NEXT  # the requested id
-    is_open: bool = True  # generate its sequence number
+    def __init__(
+        self, end: int, trim: Trim | None, makes: bool, wanted: int, is_open: bool
+    ) -> None:
+        self.end = end  # the index of the first word after the options
+        self.trim = trim
+        self.makes = makes  # create the stream if it is missing
+        self.wanted = wanted  # the requested id
+        self.is_open = is_open  # generate its sequence number
 
 
-_PLAIN: Final = Options(2, None, True)
+_PLAIN: Final = Options(2, None, True, _NEXT, True)
 
 
 def _options(words: Words, is_add: bool) -> Options:
     """Parse the options. Raises Redis' errors, including for an unknown option of XTRIM."""
     name, at, whole, makes = "", 2, False, True
     length, least_id, limit = 0, 0, -1
-    wanted = _NEXT, True
-    while at < len(words) and not (is_add and words[at] == "*"):
-        word, more = option(words[at]), len(words) - 1 - at
+    wanted, is_open = _NEXT, True
+    count = len(words)
+    while at < count and not (is_add and words[at] == "*"):
+        word, more = option(words[at]), count - 1 - at
         if word in ("MAXLEN", "MINID") and more:
             if name:
                 raise CommandError(
@@ -85,7 +90,7 @@ def _options(words: Words, is_add: bool) -> Options:
                 )
             name = word
             whole = more > 1 and words[at + 1] == "~"
-            at += 2 if more > 1 and words[at + 1] in ("~", "=") else 1
+            at += 2 if whole or (more > 1 and words[at + 1] == "=") else 1
             if name == "MINID":
                 least_id = read_id(words[at])
             else:
@@ -100,12 +105,13 @@ def _options(words: Words, is_add: bool) -> Options:
         elif word == "NOMKSTREAM" and is_add:
             makes = False
         elif is_add:
-            wanted = _wanted_id(words[at])
+            wanted, is_open = _wanted_id(words[at])
             break
         else:
             raise syntax_error()
         at += 1
-    return Options(at, _trim(name, length, least_id, whole, limit, is_add), makes, *wanted)
+    trim = _trim(name, length, least_id, whole, limit, is_add)
+    return Options(at, trim, makes, wanted, is_open)
 
 
 def _trim(
@@ -156,25 +162,24 @@ def _next_id(value: Stream, wanted: int, is_open: bool, now_ms: int) -> int:
 )  # fmt: skip
 def do_xadd(context: Context, words: Words) -> str | None:
     options = _PLAIN if words[2] == "*" else _options(words, True)
-    at, trim, makes, wanted, is_open = options
-    fields = list(words[at + 1 :])
+    fields = list(words[options.end + 1 :])
     if not fields or len(fields) % 2:
         raise arity_error("xadd")
-    if wanted == 0 and not is_open:
+    if options.wanted == 0 and not options.is_open:
         raise CommandError("The ID specified in XADD must be greater than 0-0")
     store = context.store
     key = words[1]
     known = stream(store.find_for_write(key))
-    if known is None and not makes:
+    if known is None and not options.makes:
         return None
     value = Stream() if known is None else known  # not `or`: an empty stream is falsy
-    entry_id = _next_id(value, wanted, is_open, store.wall_ms)
+    entry_id = _next_id(value, options.wanted, options.is_open, store.wall_ms)
     for place, word in enumerate(fields):
         if type(word) is not str:  # in-process calls can pass other types
             fields[place] = str(word)
     value.add(entry_id, fields)
-    if trim is not None:
-        trim.run(value)
+    if options.trim is not None:
+        options.trim.run(value)
     if known is None:
         store.data[key] = value
     return shown_id(entry_id)

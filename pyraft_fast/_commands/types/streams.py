@@ -213,7 +213,8 @@ class Stream:
                 break
             removed += len(block)
             gone += 1
-        del blocks[:gone]
+        if gone:
+            del blocks[:gone]
         if not blocks:
             self.free_entries = 0
         entries.size -= removed
