@@ -13,6 +13,7 @@ the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore 
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
@@ -235,10 +236,11 @@ class Databases:
             count_max -= removed
             self._main.removed += removed
 
-    def next_deadline_ms(self) -> int | None:
-        """The earliest deadline of any key, by the log's clock, or None."""
+    def next_deadline_ms(self, until_ms: int = sys.maxsize) -> int | None:
+        """The earliest deadline of any key, or None; see `Store.next_deadline_ms`."""
         timed = [store for store in [*self._others.values()] if store.may_expire]
-        found = [self.enter(store.number).next_deadline_ms() for store in (self._main, *timed)]
+        stores = (self._main, *timed)
+        found = [self.enter(store.number).next_deadline_ms(until_ms) for store in stores]
         return min((at for at in found if at is not None), default=None)
 
     @property
@@ -246,7 +248,7 @@ class Databases:
         """Whether there may be an expired key that the log has not removed yet."""
         if not self._main.may_have_due():
             return False
-        at = self.next_deadline_ms()
+        at = self.next_deadline_ms(self._main.now_ms)
         return at is not None and at <= self._main.now_ms
 
     def count_keys(self) -> int:

@@ -261,7 +261,7 @@ class Store:
         self.tracker.is_behind = False
         for heap, now in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
             while heap and heap[0][0] <= now:
-                at = self._first(heap)
+                at = self._first(heap, now)
                 if at is None or at > now:
                     break
                 if count == count_max:
@@ -275,11 +275,16 @@ class Store:
             count += removed
         return count
 
-    def _first(self, heap: list[Due]) -> int | None:
-        """Clear stale items from the top of a heap, and return its earliest deadline."""
+    def _first(self, heap: list[Due], until_ms: int) -> int | None:
+        """Clear stale items from the top of a heap, and return its earliest deadline.
+
+        Items after `until_ms` stay as they are, so a result after that time may be too early.
+        """
         sign = 1 if heap is self._heap else -1
         while heap:
             at, _, key = heap[0]
+            if at > until_ms:
+                return at
             deadline = self.deadlines.get(key)
             if deadline == sign * at:
                 return at
@@ -552,7 +557,7 @@ class Store:
     @property
     def has_due(self) -> bool:
         """Whether there may be an expired key that the log has not removed yet."""
-        next_ms = self.next_deadline_ms()
+        next_ms = self.next_deadline_ms(self.now_ms)
         return next_ms is not None and next_ms <= self.now_ms
 
     @property
@@ -560,9 +565,13 @@ class Store:
         """Whether any key or field may have a deadline."""
         return len(self.deadlines) > 0 or self.has_expiring_fields
 
-    def next_deadline_ms(self) -> int | None:
-        """The earliest deadline of any key or field, by the log's clock, or None."""
-        at, date = self._first(self._heap), self._first(self._dates)
+    def next_deadline_ms(self, until_ms: int = sys.maxsize) -> int | None:
+        """The earliest deadline of any key or field, by the log's clock, or None.
+
+        A result after `until_ms` only says that nothing expires before it. That is cheaper to know.
+        """
+        at = self._first(self._heap, until_ms)
+        date = self._first(self._dates, until_ms + self.shift_ms)
         if date is not None and (at is None or date - self.shift_ms < at):
             at = date - self.shift_ms
         if self.has_expiring_fields:

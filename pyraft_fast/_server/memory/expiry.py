@@ -18,6 +18,7 @@ from pyraft_fast._server.writes.propose import Proposer
 
 CHECK_SECONDS: Final = 0.1
 REST_SECONDS: Final = 1.0  # between checks while no entry comes and no deadline is near
+NEAR_MS: Final = int(2 * REST_SECONDS * 1000)
 LATE_MS: Final = 5  # margin, so that the entry's timestamp is past the deadline
 GIVE_UP_SECONDS: Final = 5.0  # until an unapplied tick counts as lost
 
@@ -52,8 +53,9 @@ class Expiry:
 
     def _check(self) -> None:
         now = self._loop.time()
-        deadline = self._store.databases.next_deadline_ms()
-        is_far = deadline is None or deadline > self._now_ms() + 2 * REST_SECONDS * 1000
+        near_ms = self._now_ms() + NEAR_MS
+        deadline = self._store.databases.next_deadline_ms(near_ms)
+        is_far = deadline is None or deadline > near_ms
         self._is_resting = is_far and self._store.version == self._checked_behind
         self._checked_behind = self._store.version
         if self._is_resting:

@@ -99,6 +99,19 @@ def test_renewing_one_deadline_for_ever_keeps_the_heap_small() -> None:
     assert store.next_deadline_ms() is None
 
 
+def test_extended_deadlines_are_sorted_again_only_when_their_old_time_comes() -> None:
+    store = Store()
+    store.begin(0)
+    for number in range(100):
+        store.put(f"key:{number}", "1")
+        store.set_deadline(f"key:{number}", 1000 + number)
+        store.set_deadline(f"key:{number}", 5000 + number)
+    assert store.next_deadline_ms(999) == 1000
+    store.begin(1009)
+    assert sum(item[0] >= 5000 for item in store._heap) == 10
+    assert store.next_deadline_ms(5000) == 5000
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_keys_expire_in_one_order_however_their_deadlines_were_moved(seed: int) -> None:
     """A node that loaded a snapshot missed the changes, yet must expire keys in the same order."""
