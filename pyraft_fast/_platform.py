@@ -79,6 +79,13 @@ def open_uncached(path: str) -> int:
     return os.open(path, os.O_WRONLY | os.O_DIRECT | os.O_CLOEXEC)
 
 
+def allocate(fd: int, size_bytes: int) -> None:
+    """Reserve a file's blocks without writing them. Raises OSError, also if it is unsupported."""
+    if not IS_LINUX:
+        raise OSError(errno.EOPNOTSUPP, "reserving blocks needs Linux")
+    os.posix_fallocate(fd, 0, size_bytes)
+
+
 def limit_send_queue(sock: socket.socket, unacknowledged_ms: int, unsent_bytes: int) -> None:
     """Close `sock` when its data go unacknowledged that long, and keep its kernel queue short."""
     if IS_LINUX:

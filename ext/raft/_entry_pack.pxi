@@ -6,7 +6,8 @@
 
 cdef enum:
     SLACK = 16  # headers are reserved at their maximum size
-    CAPACITY_KEPT = 1 << 20  # an emptied Out keeps this much; larger buffers are bytes objects
+    # An emptied Out keeps this much, which holds a full batch. Larger buffers are bytes objects.
+    CAPACITY_KEPT = 2 << 20
 
 
 cdef extern from "Python.h":

@@ -26,7 +26,8 @@ from pyraft_fast.errors import ProtocolError, broken
 PREFIX: Final = struct.Struct("<IB")
 PROPOSE_HEAD: Final = struct.Struct("<QQI")
 READ_BYTES: Final = 256 * KIB
-KEEP_BYTES: Final = 4 * READ_BYTES  # a buffer grown past this is dropped when it is empty again
+# A buffer grown past this is dropped when it is empty again. Full batches of 1 MiB stay below it.
+KEEP_BYTES: Final = 8 * READ_BYTES
 EXIT_FATAL: Final = 70  # of consensus after an error that a restart must not hide
 ROLES: Final = ("follower", "candidate", "leader", "learner", "joining", "removed")
 OPS: Final = ("add", "observe", "remove", "promote", "demote", "address")
@@ -341,7 +342,9 @@ class Decoder:
             return self._buffer
         if size - self._end < READ_BYTES // 4:
             needed = self._wanted if self._wanted > used else 2 * used
-            fresh = memoryview(bytearray(max(size, needed + READ_BYTES)))
+            fresh = self._buffer
+            if needed + READ_BYTES // 4 > size:
+                fresh = memoryview(bytearray(needed + READ_BYTES))
             fresh[:used] = self._buffer[self._start : self._end]
             self._buffer, self._start, self._end = fresh, 0, used
         return self._buffer[self._end :]

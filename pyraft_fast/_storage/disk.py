@@ -23,7 +23,7 @@ import os
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, Protocol
 
-from pyraft_fast._platform import open_uncached, sync_data, sync_file
+from pyraft_fast._platform import allocate, open_uncached, sync_data, sync_file
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import NewerFile, StorageError
 
@@ -70,6 +70,12 @@ class Disk(Protocol):
 
     def pwrite(self, fd: int, data: bytes | bytearray | memoryview, offset: int) -> int:
         """Write at `offset`, extending the file if needed. Returns the number of bytes written."""
+
+    def allocate(self, fd: int, size_bytes: int) -> None:
+        """Extend an empty file with reserved blocks, which read as zeros until they are written.
+
+        Some file systems reject that.
+        """
 
     def fdatasync(self, fd: int) -> None:
         """Make the file's bytes and its length durable."""
@@ -120,6 +126,9 @@ class OsDisk:
 
     def pwrite(self, fd: int, data: bytes | bytearray | memoryview, offset: int) -> int:
         return os.pwrite(fd, data, offset)
+
+    def allocate(self, fd: int, size_bytes: int) -> None:
+        allocate(fd, size_bytes)
 
     def fdatasync(self, fd: int) -> None:
         sync_data(fd)

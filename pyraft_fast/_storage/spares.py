@@ -2,6 +2,11 @@
 
 Zero-filling takes milliseconds but makes every later sync cheaper, so a background thread keeps one
 file ready. If disk space is short, the files are smaller, so that old ones can be deleted sooner.
+
+Zeros also double the bytes that go to the disk, which halves the rate of large writes. While writes
+are large, the blocks are therefore only reserved. They read as zeros too, but each sync then has to
+record which of them were written.
+
 This module knows nothing about a segment's content.
 """
 
@@ -19,7 +24,7 @@ from pyraft_fast._storage.disk import Disk, failed, failing, write_zeros
 from pyraft_fast.errors import StorageError
 
 BLOCK_BYTES = 4096
-UNABLE = (errno.EINVAL, errno.EOPNOTSUPP)  # direct I/O is not supported
+UNABLE = (errno.EINVAL, errno.EOPNOTSUPP)  # direct I/O, or reserving blocks, is not supported
 STEP_BYTES = 1 << 20  # between syncs; larger steps delay the syncs of all logs on the disk
 CACHED_STEP_BYTES = 1 << 17  # the same, when writing through the page cache
 FREE_SHARE = 16  # a file takes at most 1/16 of the free space
@@ -63,6 +68,7 @@ class Spares:
         self._awaited = False  # the writer is waiting for that file
         self._closed = False
         self._made = 0
+        self.has_large_writes = False  # the writer sets this
 
     def wanted(self) -> bool:
         """Whether no file is ready or in progress. Takes no lock; `prepare` checks again."""
@@ -174,12 +180,25 @@ class Spares:
             fd = self._disk.create(path)
         spare = Spare(fd, path, size_bytes)
         try:
+            if self.has_large_writes and self._reserve(spare):
+                return spare
             if not (uncached and self._fill_uncached(spare)):
                 self._fill(spare, fd, step_bytes)
         except OSError as error:
             self.discard(spare)
             raise failed("fill", path, error) from error
         return spare
+
+    def _reserve(self, spare: Spare) -> bool:
+        """Reserve the blocks. Returns False if the file system does not support it."""
+        try:
+            self._disk.allocate(spare.fd, spare.size_bytes)
+        except OSError as error:
+            if error.errno not in UNABLE:
+                raise
+            return False
+        self._disk.fdatasync(spare.fd)
+        return True
 
     def _fill(self, spare: Spare, fd: int, step_bytes: int) -> None:
         """Write and sync zeros in steps, which get larger once the writer is waiting."""

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import NamedTuple
 
-from pyraft_fast._storage.disk import ENDLESS_BYTES, Stat
+from pyraft_fast._storage.disk import ENDLESS_BYTES, Stat, write_zeros
 from tests.sim.loop import PowerLoss
 
 SECTOR = 512
@@ -360,6 +360,9 @@ class FakeDisk:
         if trap is not None:
             raise PowerLoss
         return len(chunk)
+
+    def allocate(self, fd: int, size_bytes: int) -> None:
+        write_zeros(self, fd, 0, size_bytes)
 
     def _store(self, file: File, chunk: bytes, offset: int) -> None:
         live = file.live

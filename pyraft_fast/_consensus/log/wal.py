@@ -41,6 +41,7 @@ from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import (
     FULL,
     OS_DISK,
+    SECTOR_BYTES,
     Disk,
     failed,
     read_exactly,
@@ -72,6 +73,7 @@ from pyraft_fast._storage.write_groups import (
 from pyraft_fast.errors import StorageError, broken, check
 
 START_RANDOM_BITS: Final = 10  # random low bits of a start number
+LARGE_GROUP_BYTES: Final = 128 * 1024  # writing that many zeros costs more than it saves a sync
 _HEAD_BYTES_MAX = 1024  # segment record and first group of a new segment, generously
 _TRAILER_BYTES = len(TRAILER)
 _RESERVE_BYTES = 4096  # at the end of a segment, or an eighth of it if that is less
@@ -100,6 +102,7 @@ class Wal:
         self._sequence = 0
         self._limit = 0  # the offset up to which it accepts commands
         self.end = 0  # the write offset in the current segment
+        self._groups = 0  # that it has taken
         self._durable = 0  # the offset up to which it is synced
         self._sealed = 0  # `end` when the last group written was a seal
         self._dead = ""  # why this log cannot be written any more
@@ -185,6 +188,7 @@ class Wal:
         behind = found.start + max(1, start % (1 << START_RANDOM_BITS))
         self._start = start if start > found.start else behind
         self.end = self._durable = found.end
+        self._groups = found.end // SECTOR_BYTES  # unknown, so assume that they were small
         file = self._files[-1]
         try:
             data = read_exactly(
@@ -493,6 +497,7 @@ class Wal:
         """Record a group of `size` bytes, whose first entry has `index`, as part of the log."""
         self._state = state
         self.end += size
+        self._groups += 1
         offset = self.end - _TRAILER_BYTES
         for record in records:
             offset -= padded(len(record))
@@ -557,6 +562,8 @@ class Wal:
         """
         if self._files:
             self.sync()
+            mean_bytes = (self.end + space_bytes) // (self._groups + 1)
+            self._spares.has_large_writes = mean_bytes >= LARGE_GROUP_BYTES
         sequence = self._files[-1].head.sequence + 1 if self._files else 1
         usual = self._segment_bytes
         size_bytes = usual if self._files else min(usual, FIRST_SEGMENT_BYTES)
@@ -579,6 +586,7 @@ class Wal:
         with self._lock:
             self._files.append(OpenSegment(spare.fd, path, head))
             self.end = self._durable = self._sealed = len(top) + len(group)
+        self._groups = 0
         self._use_newest()
         self._sync_folder()
 

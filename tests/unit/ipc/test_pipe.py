@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._ipc.pipe import (
+    KEEP_BYTES,
     OPS,
     READ_BYTES,
     ROLES,
@@ -124,7 +125,7 @@ def test_any_cuts_give_the_same_messages(cuts: list[int]) -> None:
 
 
 def test_large_batches_pass_and_the_buffer_shrinks_again() -> None:
-    sent = [Propose(1, n, 1, bytes([n]) * (n * READ_BYTES // 3)) for n in range(14)]
+    sent = [Propose(1, n, 1, bytes([n]) * (n * KEEP_BYTES // 12)) for n in range(14)]
     decoder, got = Decoder(), []
     for message in sent:
         raw = memoryview(encode(message))

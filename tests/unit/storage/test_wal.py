@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast import _limits
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.wal import LARGE_GROUP_BYTES, Wal
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_NOOP
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage import names, reader
@@ -469,8 +469,40 @@ def test_steps_past_the_page_cache_are_longer():
     assert syncs(disk) == 4
 
 
-def test_a_segment_on_a_real_disk_is_full_of_zeros(tmp_path: Path):
+class Reserving(FakeDisk):
+    """A disk that counts the files whose blocks it has reserved, or refuses to do that."""
+
+    is_able = True
+    reserved = 0
+
+    def allocate(self, fd: int, size_bytes: int) -> None:
+        if not self.is_able:
+            raise OSError(errno.EOPNOTSUPP, "no")
+        self.reserved += 1
+        super().allocate(fd, size_bytes)
+
+
+@pytest.mark.parametrize("is_able", [True, False])
+def test_segments_are_reserved_instead_of_filled_only_while_groups_are_large(is_able: bool):
+    disk = Reserving()
+    disk.is_able = is_able
+    driver = opened(disk, 4 * LARGE_GROUP_BYTES)
+    fill(driver, 100, size=LARGE_GROUP_BYTES // 10)
+    assert disk.reserved == 0
+    fill(driver, 12, size=LARGE_GROUP_BYTES)
+    assert (disk.reserved > 0) == is_able
+    fill(driver, 50, size=LARGE_GROUP_BYTES // 10)
+    reserved = disk.reserved
+    fill(driver, 100, size=LARGE_GROUP_BYTES // 10)
+    assert disk.reserved == reserved
+    driver.close()
+    assert driver.open().last == 262
+
+
+@pytest.mark.parametrize("has_large_writes", [False, True])
+def test_a_segment_on_a_real_disk_is_full_of_zeros(tmp_path: Path, has_large_writes: bool):
     spares = Spares(OS_DISK, str(tmp_path), NID, 2 * STEP_BYTES + 1)
+    spares.has_large_writes = has_large_writes
     spares.prepare(uncached=True)
     spare = spares.take(1)
     content = Path(spare.path).read_bytes()
