@@ -8,7 +8,7 @@ entry, no sync and no work on other nodes.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from pyraft_fast._commands.spec import mark
 from pyraft_fast._commands.state.store import Context
@@ -16,6 +16,10 @@ from pyraft_fast._commands.words import Handler, Words
 
 Own = Callable[[Any, Any], Any]  # a user's handler, which usually annotates its words as list[str]
 HandlerT = TypeVar("HandlerT", bound=Own)
+
+# An answer for a built-in write whose only effect is on this node's clients. It tells the node to
+# run the write's own handler, once, at the point where a no-op would have been answered.
+RUN_HERE: Final = object()
 
 
 def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:

@@ -1,7 +1,8 @@
 """PUBLISH and its relatives.
 
 A message is a write that changes no data. The log delivers it to subscribers on all nodes in the
-same order. Subscriptions belong to connections; see `_server.clients.subscriptions`.
+same order. A cluster's only member has nobody to tell, so there it skips the log like any no-op.
+Subscriptions belong to connections; see `_server.clients.subscriptions`.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED, Channels, Query
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.store import Context
@@ -43,22 +45,30 @@ def _too_long_for_groups(words: Words) -> str:
     return f"a message to all groups has at most {FORWARD_BYTES_MAX // 2:,} bytes"
 
 
+def _run_here_if_alone(context: Context, words: Words) -> object:
+    """Skip the log if only this node can have subscribers, and all of those are confirmed."""
+    channels: Channels = context.store.channels
+    if channels.is_only_member and channels.forward is None and len(channels.held) == 0:
+        return RUN_HERE
+    return NotImplemented
+
+
 @COMMANDS.write(
     "PUBLISH channel message", "2.0.0", "Sends a message to listeners.", level=2, grows=False,
-    fast=True, channels=slice(1, 2), group_refusal=_too_long_for_groups,
+    fast=True, channels=slice(1, 2), group_refusal=_too_long_for_groups, idle=_run_here_if_alone,
 )  # fmt: skip
 def do_publish(context: Context, words: Words) -> int:
     """Return the number of subscribers on this node that received the message."""
     channels: Channels = context.store.channels
+    channel, text = str(words[1]), str(words[2])
     if channels.forward is not None:
-        channels.forward(str(words[1]), str(words[2]))
-    count: int = context.store.channels.publish(str(words[1]), str(words[2]))
-    return count
+        channels.forward(channel, text)
+    return channels.publish(channel, text)
 
 
 @COMMANDS.write(
     "SPUBLISH shardchannel message", "7.0.0", "Sends a message to a sharded channel.", level=2,
-    grows=False, fast=True, channels=slice(1, 2),
+    grows=False, fast=True, channels=slice(1, 2), idle=_run_here_if_alone,
 )  # fmt: skip
 def do_spublish(context: Context, words: Words) -> int:
     count: int = context.store.channels.publish_sharded(str(words[1]), str(words[2]))

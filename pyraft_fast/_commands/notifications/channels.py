@@ -17,7 +17,11 @@ from pyraft_fast._native._resp import encode_into
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Push
 
-NAMED, PATTERN, SHARDED = KINDS = "", "p", "s"  # prefixes of `subscribe` and `message`
+# The kinds of subscription are the prefixes of `subscribe` and `message`.
+NAMED: Final = ""
+PATTERN: Final = "p"
+SHARDED: Final = "s"
+KINDS: Final = NAMED, PATTERN, SHARDED
 EVENTS: Final = "__key"  # prefix of keyspace notification channels; see `events`
 
 
@@ -88,6 +92,7 @@ class Channels:
         self.of: Final[dict[str, dict[str, Listeners]]] = {kind: {} for kind in KINDS}
         self.clients: Final[dict[Any, Any]] = {}  # a `Subscriber` for each subscribed connection
         self.is_current = False  # this node has caught up with the others since it started
+        self.is_only_member = False  # of its cluster, as of the entry that was applied last
         # Messages that local clients published while a SUBSCRIBE awaited its confirmation
         self.held: Final[dict[Any, list[tuple[str, str, bool]]]] = {}
         self.broadcaster: Broadcaster = DirectBroadcaster()

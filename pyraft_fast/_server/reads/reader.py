@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast._commands.gate import still_loading
+from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._ahead import warm_reads
 from pyraft_fast._native._system import monotonic_ns, tick_ns
@@ -221,7 +222,7 @@ class Reader:
         self, origin: Origin, group: ReadGroup, row: BoundCommand, words: Words
     ) -> bool:
         """Answer a no-op after its round. Returns False if it needs the log after all."""
-        value = group.error
+        value: object = group.error
         if value is None:
             value = self._try_noop(row, words)
             if value is NotImplemented:
@@ -229,6 +230,8 @@ class Reader:
                     self.proposer.propose_queued(origin)
                     return False
                 value = self.gate.closed
+            elif value is RUN_HERE:
+                value = row.perform(self.host, words)
         origin.pop_read(row)
         origin.take(value, row)
         return True

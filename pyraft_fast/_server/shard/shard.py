@@ -330,6 +330,7 @@ class Shard:
         self.clocks.voters = sum(member.role == "voter" for member in members.members)
         self.read_queue.set_voters(self.clocks.voters)
         self.events.members_changed(members)
+        self._host.store.channels.is_only_member = len(members.members) == 1
 
     def apply_failed(self, error: Exception) -> None:
         """Stand still before an entry that this program cannot run. Other errors are fatal."""

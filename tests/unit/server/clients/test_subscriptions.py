@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._native._entry import KIND_CONFIG
+from pyraft_fast._raft.membership import LEARNER, VOTER, Member, Membership
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from tests.support.samples import sample
@@ -59,14 +61,69 @@ def told(ears: list[Ear], who: int, line: str) -> list[list[bytes]]:
     return [sorted(lines) if is_listed or len(lines) > 8 else lines for lines in heard]
 
 
+def set_members(log: FakeLog, *roles: str) -> None:
+    """Append a membership whose first member is the node under test."""
+    members = [Member(str(n), f"127.0.0.1:{n}", 76 + n, role) for n, role in enumerate(roles, 1)]
+    log.append(Membership(9, tuple(members)).encode(), 0, kind=KIND_CONFIG)
+
+
+@pytest.mark.parametrize(
+    ("publish", "subscribe"), [("PUBLISH", "SUBSCRIBE"), ("SPUBLISH", "SSUBSCRIBE")]
+)
+def test_messages_skip_the_log_only_while_the_node_is_the_only_member(
+    tmp_path: Path, publish: str, subscribe: str
+) -> None:
+    log = FakeLog()
+    set_members(log, VOTER)
+    with running(tmp_path, log) as node, node.client() as client, node.client() as listener:
+        listener.ask(f"{subscribe} news")
+
+        def count_entries_for_messages() -> int:
+            before = len(log.records)
+            for number in range(100):
+                assert client.ask(f"{publish} news {number}") == 1
+                assert listener.reply()[1:] == ["news", str(number)]
+            return len(log.records) - before
+
+        assert count_entries_for_messages() < 100
+        assert count_entries_for_messages() == 0
+        node.in_loop(lambda: set_members(log, VOTER, LEARNER))
+        assert count_entries_for_messages() >= 100
+
+
+def test_a_message_that_skips_the_log_waits_for_the_writes_before_it(tmp_path: Path) -> None:
+    log = FakeLog()
+    set_members(log, VOTER)
+    with running(tmp_path, log) as node, node.client() as client, node.client() as listener:
+        for _ in range(100):
+            client.ask("PUBLISH news early")
+        listener.ask("SUBSCRIBE news")
+        log.commit = False
+        client.send("SET order paid")
+        eventually(lambda: log.kept)
+        client.send("PUBLISH news late")
+        eventually(lambda: any(one.reads.size for one in [*service(node).front.clients.values()]))
+        assert listener.ask("PING") == ["pong", ""]
+        node.in_loop(log.commit_kept)
+        node.in_loop(node.consensus().pump)
+        assert listener.reply() == ["message", "news", "late"]
+        assert [client.reply(), client.reply()] == ["OK", 1]
+
+
+@pytest.mark.parametrize("is_only_member", [False, True])
 @pytest.mark.parametrize("seed", sample(1, range(4)))
 def test_subscribers_get_the_same_replies_as_from_redis(
-    tmp_path: Path, redis_client: Any, seed: int
+    tmp_path: Path, redis_client: Any, seed: int, is_only_member: bool
 ) -> None:
     rng = random.Random(seed)
     port = redis_client.connection_pool.connection_kwargs["port"]
-    with running(tmp_path) as node, contextlib.ExitStack() as clients:
+    log = FakeLog()
+    if is_only_member:
+        set_members(log, VOTER)
+    with running(tmp_path, log) as node, contextlib.ExitStack() as clients:
         ours = [clients.enter_context(Ear(node.engine.port)) for _ in range(4)]
+        for _ in range(100):  # frequent messages skip the log where they can
+            ours[0].ask("PUBLISH a early", "SPUBLISH a early")
         theirs = [clients.enter_context(Ear(port)) for _ in range(4)]
         for _ in range(400):
             who, line = rng.randrange(4), rng.choice(LINES)
