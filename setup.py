@@ -112,7 +112,7 @@ HOT = {
     "applier", "bound_command", "connection", "dispatcher", "gate", "origin", "queue", "reader",
     "driver", "follower", "log", "raft", "reads", "replication", "reply_budget", "window",
     "codecs", "_index", "runner", "engine", "script_run", "scripts", "store", "strings", "words",
-    "_watch", "query",
+    "_watch", "query", "transactions", "propose",
     "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
 

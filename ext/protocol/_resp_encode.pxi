@@ -7,7 +7,8 @@
 
 cdef extern from "Python.h":
     bint PyUnicode_IS_ASCII(object text)
-    bytes PyUnicode_AsASCIIString(object text)
+    void* PyUnicode_DATA(object text)
+    Py_ssize_t PyUnicode_GET_LENGTH(object text)
 
 cdef enum:
     OUT_FEW = 1024  # output up to this size needs no allocation
@@ -123,12 +124,21 @@ cdef int put_line(Out* out, char lead, bytes line) except -1:
 
 
 cdef int put_status(Out* out, object text) except -1:
-    cdef bytes line = PyUnicode_AsASCIIString(text) if PyUnicode_IS_ASCII(text) else utf8(text)
-    cdef char byte
-    for byte in line:
-        if byte == 13 or byte == 10:
-            return put_bulk(out, PyBytes_AS_STRING(line), PyBytes_GET_SIZE(line))
-    return put_line(out, 43, line)  # '+'
+    if PyUnicode_IS_ASCII(text):
+        return put_status_bytes(out, <const char*> PyUnicode_DATA(text), PyUnicode_GET_LENGTH(text))
+    data = utf8(text)
+    return put_status_bytes(out, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+
+
+cdef int put_status_bytes(Out* out, const char* data, Py_ssize_t size) except -1:
+    """A status line, or a bulk string if the text has a line break."""
+    cdef Py_ssize_t at
+    for at in range(size):
+        if data[at] == 13 or data[at] == 10:
+            return put_bulk(out, data, size)
+    put_raw(out, b"+", 1)
+    put_raw(out, data, size)
+    return put_raw(out, b"\r\n", 2)
 
 
 cdef int put_error(Out* out, object error) except -1:
@@ -394,6 +404,15 @@ cpdef bytes drain(bytearray out):
     )
     PyByteArray_Resize(out, 0)
     return taken
+
+
+cpdef begin_array(bytearray out, Py_ssize_t count):
+    """Append the header of an array to `out`. The caller appends its `count` elements."""
+    cdef char head[24]
+    if out is None:
+        raise TypeError("replies are appended to a bytearray")
+    head[0] = 42  # '*'
+    extend(out, head, 1 + resp_put_number(head + 1, count))
 
 
 cpdef encode_into(bytearray out, object value, int proto=2, object source=None):

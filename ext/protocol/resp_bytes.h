@@ -137,22 +137,38 @@ static inline const char *resp_ascii_text(PyObject *text, Py_ssize_t *size) {
 }
 
 enum { RESP_DOUBLES = 16384 }; /* double arrays up to here; Python adds only an eighth */
+enum { RESP_SPARE_BYTES = 64 }; /* so that a few short replies share one allocation */
 
-/* Make a bytearray `size` bytes longer; where the new bytes begin, or NULL with an error set. */
-static inline char *resp_extend(PyObject *array, Py_ssize_t size) {
+/* Set the length of a bytearray within its memory. Python keeps a zero behind the contents. */
+static inline void resp_set_length(PyObject *array, Py_ssize_t length) {
+    Py_SET_SIZE(array, length);
+    ((PyByteArrayObject *)array)->ob_start[length] = 0;
+}
+
+/* Like resp_extend, for a bytearray that needs more memory. */
+static char *resp_reallocate(PyObject *array, Py_ssize_t size) {
     Py_ssize_t old = PyByteArray_GET_SIZE(array);
     if (size > PY_SSIZE_T_MAX - old) {
         PyErr_NoMemory();
         return NULL;
     }
-    if (old >= size && old + size <= RESP_DOUBLES
-        && old + size >= ((PyByteArrayObject *)array)->ob_alloc
-        && PyByteArray_Resize(array, 2 * (old + size)) < 0) return NULL;
-    if (PyByteArray_Resize(array, old + size) < 0) return NULL;
+    Py_ssize_t spare = old + size <= RESP_DOUBLES ? old + RESP_SPARE_BYTES : 0;
+    if (PyByteArray_Resize(array, old + size + spare) < 0) return NULL;
+    resp_set_length(array, old + size);
     if (size >= (Py_ssize_t)HUGE_PAGE_BYTES) /* the whole block; see huge_pages.h */
         use_huge_pages(
             ((PyByteArrayObject *)array)->ob_bytes, (size_t)((PyByteArrayObject *)array)->ob_alloc);
     return PyByteArray_AS_STRING(array) + old;
+}
+
+/* Make a bytearray `size` bytes longer; where the new bytes begin, or NULL with an error set. */
+static inline char *resp_extend(PyObject *array, Py_ssize_t size) {
+    PyByteArrayObject *inside = (PyByteArrayObject *)array;
+    Py_ssize_t old = PyByteArray_GET_SIZE(array);
+    if (inside->ob_exports || inside->ob_start != inside->ob_bytes || size >= inside->ob_alloc - old)
+        return resp_reallocate(array, size);
+    resp_set_length(array, old + size);
+    return inside->ob_start + old;
 }
 
 static inline int resp_is_space(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }

@@ -195,18 +195,12 @@ cdef class Batch:
                 self.out.used = used
         return self.out.used
 
-    def add_all(self, commands):
-        """Append several (offset, words), or none of them. Returns and raises as `add`."""
-        cdef Py_ssize_t used = self.out.used
-        cdef Py_ssize_t count = self.count
-        try:
-            for offset, words in commands:
-                self.add(words, offset)
-        except BaseException:
-            self.out.used = used
-            self.count = count
-            raise
-        return self.out.used
+    def truncate(self, Py_ssize_t count, Py_ssize_t nbytes):
+        """Go back to when the batch had `count` commands in `nbytes` bytes."""
+        check(0 <= count <= self.count and 0 <= nbytes <= self.out.used, "a batch only shrinks")
+        self.enter()
+        self.count, self.out.used = count, nbytes
+        self.busy = False
 
     def peek(self):
         """The payload so far, as bytes."""

@@ -50,3 +50,4 @@ cdef class Gate:
 
     @cython.locals(route=Route, is_served=bint)
     cpdef admit(self, Caller caller, Signature command, words)
+    cpdef unavailable(self)

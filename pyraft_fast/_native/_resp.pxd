@@ -61,4 +61,5 @@ cdef class Parser(_Inbox):
 
 
 cpdef bytes drain(bytearray out)
+cpdef begin_array(bytearray out, Py_ssize_t count)
 cpdef encode_into(bytearray out, object value, int proto=*, object source=*)

@@ -9,3 +9,5 @@ cdef class Bounds:
     cdef public Py_ssize_t pipeline_commands_max
     cdef public Py_ssize_t unanswered_bytes_max  # command bytes at which we wait for answers
     cdef public Py_ssize_t window_bytes_min
+    cdef public Py_ssize_t reply_bytes_max
+    cdef public Py_ssize_t transaction_memory_bytes_max

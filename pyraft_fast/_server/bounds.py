@@ -22,6 +22,8 @@ class Bounds:
         self.output_bytes_max = _limits.OUTPUT_BYTES_MAX
         self.output_bytes_pause = _limits.OUTPUT_BYTES_PAUSE
         self.pipeline_commands_max = _limits.PIPELINE_COMMANDS_MAX
+        self.reply_bytes_max = _limits.REPLY_BYTES_MAX
+        self.transaction_memory_bytes_max = _limits.TRANSACTION_MEMORY_BYTES_MAX
         self.unanswered_bytes_max = 2 * _limits.COMMAND_BYTES_MAX
         self.window_bytes_min = _limits.WINDOW_BYTES_MIN
 

@@ -99,7 +99,7 @@ CORE_STDLIB = {
 BACKWARDS: dict[str, tuple[set[str], str]] = {
     "_server.clients.connection": (
         {"_server.clients.buffer_limits", "_server.clients.client_memory", "_server.clients.front",
-         "_server.clients.subscriptions", "_server.clients.transactions"},
+         "_server.clients.subscriptions"},
         "they work on the whole connection, so a protocol would repeat all its fields",
     ),
     "_commands.state.store": (

@@ -486,7 +486,7 @@ class World:
             **self.origin(line),
             **{name: attrgetter(name)(line) for name in plain},
             "queued": queued,
-            "late": [(count, shown(value)) for count, value in line.late],
+            "late": (line.late_at, [shown(value) for value in line.late]),
             "parser": line.input.parser.pending,
             "connected": line.transport is not None,
         }

@@ -4,6 +4,7 @@ from pyraft_fast._native._ahead cimport warm_entry
 from pyraft_fast._native._entry cimport Header, header
 from pyraft_fast._native._system cimport monotonic_ns, tick_ns
 from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.writes.batches cimport PiggybackedRead
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._server.reads.queue cimport ReadQueue
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
@@ -75,7 +76,7 @@ cdef class Applier:
     @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list, ops=list)
     cdef _execute(self, Header head, source, dict known)
     cdef _apply(self, list commands, Py_ssize_t done, dict known)
-    @cython.locals(position=Py_ssize_t, total=Py_ssize_t, origin=Origin)
+    @cython.locals(position=Py_ssize_t, total=Py_ssize_t, origin=Origin, read=PiggybackedRead)
     cdef Py_ssize_t _answer(
         self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known,
         ChangeSet change_set

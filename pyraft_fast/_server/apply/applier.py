@@ -335,7 +335,8 @@ class Applier:
                 else:
                     value = self._take_answer(change_set, words)
             else:
-                origin, row, words = op
+                read = op
+                origin, row, words = read.origin, read.row, read.words
                 self.position = (done + position) | PIGGYBACKED
                 value = self._run_piggybacked(row, words, origin)
             origin.take(value, row)

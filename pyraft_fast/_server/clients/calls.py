@@ -255,7 +255,8 @@ class CallQueue:
 
     def _queue(self, call: Call, row: BoundCommand) -> None:
         reader = self.reader
-        (row.stats if row.unwrap is None else row.stats_for(call.words)).calls += 1
+        stats = row.stats_for(call.words)
+        stats.calls += 1
         call.calls = self
         self.count += 1
         if call.read_mode is None:

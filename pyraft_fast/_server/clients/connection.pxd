@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._native._queues cimport Numbers, Queue
 from pyraft_fast._native._resp cimport Parser, drain, encode_into
 from pyraft_fast._native._system cimport send_some
 from pyraft_fast._server.bounds cimport Bounds
@@ -13,7 +14,6 @@ from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller
 
 cdef Bounds bounds
-cdef object _append, _popleft
 cdef Py_ssize_t SMALL_OUTPUT_BYTES
 
 
@@ -35,7 +35,8 @@ cdef class Connection(Origin):
     cdef public int proto
     cdef public int mute
     cdef public bint wants_details, is_packed
-    cdef public object late
+    cdef readonly Queue late
+    cdef Numbers _late_dues
     cdef public Py_ssize_t late_at
     cdef public Py_ssize_t answered
     cdef public Py_ssize_t unconfirmed
@@ -55,12 +56,14 @@ cdef class Connection(Origin):
     cdef push(self, bytearray messages)
     cdef _schedule_push(self, Py_ssize_t unread)
     cpdef flush(self)
+    cdef flush_with_next_answer(self)
     @cython.locals(sent=Py_ssize_t)
     cdef bint _send_at_once(self, transport) except -1
     @cython.locals(is_small=bint, is_last=bint, size=Py_ssize_t, front=Front)
     cdef bint _send(self, transport) except -1
     @cython.locals(due=Py_ssize_t)
     cpdef reply(self, value, source=*)
+    @cython.locals(count=Py_ssize_t, _=Py_ssize_t)
     cdef emit_late(self)
     cpdef emit(self, value, source=*)
     cdef bint _control(self, dict value, source) except -1

@@ -13,15 +13,15 @@ from __future__ import annotations
 import contextlib
 import socket
 from asyncio import Transport
-from collections import deque
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
 from pyraft_fast._calling.packed_calls import pack_reply
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_each
 from pyraft_fast._config.address import address_of
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._native._queues import Numbers, Queue
 from pyraft_fast._native._resp import Parser, drain, encode_into
 from pyraft_fast._native._system import send_some
 from pyraft_fast._platform import cork
@@ -31,8 +31,6 @@ from pyraft_fast._server.clients.client_state import ClientInfo, InputBuffer
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.clients.reply_budget import ReplyBudget
-from pyraft_fast._server.clients.subscriptions import SubscriberMode
-from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast.errors import (
@@ -51,8 +49,13 @@ logger = get_logger(__name__)
 
 SMALL_OUTPUT_BYTES = 4096
 SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
-_append: Any = deque.append  # looking these up on the deque costs 200 instructions
-_popleft: Any = deque.popleft
+
+
+class Mode(Protocol):
+    """A state in which a client's commands mean something else: after MULTI, or SUBSCRIBE."""
+
+    def accept(self, connection: Connection, row: BoundCommand, words: list[str]) -> object:
+        """Take a command that the gate has admitted."""
 
 
 class Connection(Origin):
@@ -71,7 +74,7 @@ class Connection(Origin):
         self.read_mode = front.read_queue.default
         self.offset = 0  # selects the database; see `_commands.state.databases`
         self.known = front.rows.known  # cached rows of that database
-        self.transaction: Transaction | SubscriberMode | None = None
+        self.transaction: Mode | None = None
         self.last_command = ""
         self.blocked = False  # later commands must wait for the running one
         self.parked: ParkedReply | None = None  # set if that command may wait indefinitely
@@ -79,7 +82,8 @@ class Connection(Origin):
         self.mute = SPEAK
         self.wants_details = False  # about the program's exceptions; see `protocol._failures`
         self.is_packed = False  # it carries only calls to machines; see `packed_calls`
-        self.late: deque[tuple[int, object]] = deque()  # (number of earlier answers, value)
+        self.late: Queue[object] = Queue()  # answers that wait for those of earlier commands
+        self._late_dues = Numbers()  # for each of them, the number of earlier answers
         self.late_at = 0  # the value of `answered` at which the first late answer is due
         self.answered = 0
         self.unconfirmed = 0  # pieces of output that wait for a majority's digests
@@ -125,6 +129,7 @@ class Connection(Origin):
             self.counts_from = self.front.loop.time()
             self.front.proposer.propose_queued(self)
         self.late.clear()
+        self._late_dues.keep(0)
         self.late_at = 0
         self.input.drop_commands()
         self.transaction = None
@@ -142,7 +147,8 @@ class Connection(Origin):
 
     def run_alone(self, row: BoundCommand, words: list[str]) -> None:
         """Run a command that no other command of this connection may overtake."""
-        row.whole.stats_for(words).calls += 1
+        stats = row.whole.stats_for(words)
+        stats.calls += 1
         if row.connection:
             self.last_command = row.name
             value = row.perform(self, words)
@@ -271,6 +277,13 @@ class Connection(Origin):
         elif self._may_close():
             transport.close()
 
+    def flush_with_next_answer(self) -> None:
+        """Like `flush`, but keep a short output for an answer that is on its way."""
+        if len(self.out) < SMALL_OUTPUT_BYTES:
+            self._update_reading()
+        else:
+            self.flush()
+
     def _may_close(self) -> bool:
         """Whether all is answered. Input that is being discarded is read until the client reads."""
         is_discarding = self.input.is_reading and (
@@ -344,16 +357,19 @@ class Connection(Origin):
         if self.waiting:
             due = self.answered + self.waiting
             self.late_at = self.late_at or due
-            _append(self.late, (due, value))
+            self.late.append(value)
+            self._late_dues.append(due)
         else:
             self.emit(value, source)
 
     def emit_late(self) -> None:
-        late = self.late
-        while 0 < self.late_at <= self.answered:
-            value = _popleft(late)[1]
-            self.late_at = late[0][0] if late else 0
-            self.emit(value)
+        """Emit the late answers whose turn has come."""
+        dues = self._late_dues
+        count = dues.count_up_to(self.answered)
+        dues.drop(count)
+        self.late_at = dues.at(0) if dues.size else 0
+        for _ in range(count):
+            self.emit(self.late.popleft())
 
     def emit(self, value: object, source: object = None) -> None:
         if self.transport is None:

@@ -162,16 +162,10 @@ def select(connection: Connection, words: Words) -> Status:
     return OK
 
 
-@COMMANDS.connection(
+COMMANDS.connection(
     "MULTI", "1.2.0", "Begins a transaction: commands wait for EXEC.", group="transactions",
     in_multi=True, at_once=True, fast=True, before_joining=True,
-)  # fmt: skip
-def multi(connection: Connection, words: Words) -> bool:
-    if connection.transaction is not None:
-        raise CommandError("MULTI calls can not be nested")
-    connection.last_command = "multi"
-    connection.transaction = Transaction(connection)
-    return True  # OK, and quicker to encode
+)(transactions.multi)  # fmt: skip
 
 
 @COMMANDS.connection(

@@ -4,7 +4,7 @@ from pyraft_fast._native._resp cimport Parser
 from pyraft_fast._server.clients.client_state cimport InputBuffer
 from pyraft_fast._server.clients.connection cimport Connection
 from pyraft_fast._server.clients.front cimport Front
-from pyraft_fast._server.clients.transactions cimport Transaction
+from pyraft_fast._server.clients.transactions cimport Transaction, exec_words
 from pyraft_fast._server.clients.window cimport Window
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.writes.propose cimport Proposer
@@ -23,13 +23,14 @@ cdef class Dispatcher:
     cdef Front _front
     cdef Window _window
     cdef double _throttled_at
+    cdef Py_ssize_t _exec_answer
 
     cpdef data_received(self, bytes data)
     @cython.locals(front=Front, was_last=bint, sends=bint, asks=bint)
     cdef _receive(self, bytes data)
     @cython.locals(client=Connection, front=Front)
     cpdef handle_input(self, Py_ssize_t size)
-    @cython.locals(client=Connection)
+    @cython.locals(client=Connection, had_output=bint)
     cpdef pump(self)
     @cython.locals(client=Connection, commands=list, taken=Py_ssize_t, throttled_at=double)
     cdef _dispatch(self)
@@ -44,7 +45,8 @@ cdef class Dispatcher:
     @cython.locals(client=Connection, transaction=Transaction)
     cdef _find(self, name)
     @cython.locals(client=Connection, front=Front)
-    cdef ReadGroup _read(self, BoundCommand row, list words, ReadGroup group)
+    cdef ReadGroup _read(self, BoundCommand row, words, ReadGroup group)
+    cdef ReadGroup _end_transaction(self, Transaction transaction, ReadGroup group)
     @cython.locals(client=Connection)
     cdef _write(self, BoundCommand row, list words)
     cdef BoundCommand _variant_of(self, BoundCommand row, list words)

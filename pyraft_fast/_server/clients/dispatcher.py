@@ -12,12 +12,13 @@ from typing import Any
 from pyraft_fast._calling.packed_calls import unpack_call
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.table import http_error, is_http
+from pyraft_fast._commands.words import Words
 from pyraft_fast._native._resp import Parser
 from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
 from pyraft_fast._server.clients import monitor, transactions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.long_reads import in_steps
-from pyraft_fast._server.clients.transactions import Transaction
+from pyraft_fast._server.clients.transactions import Transaction, exec_words
 from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.rounds import ReadGroup
@@ -35,6 +36,7 @@ class Dispatcher:
         self._front = connection.front
         self._window = Window(self._front.proposer, self._front.read_queue.steady_ns)
         self._throttled_at = 0.0  # when the window held back the next command, if it did
+        self._exec_answer = 0  # which of the connection's answers is that of its latest EXEC
 
     # Called by the event loop. An exception in any of these halts the node.
 
@@ -126,12 +128,17 @@ class Dispatcher:
     def pump(self) -> None:
         """Dispatch what has arrived, as far as it may be, and write the answers."""
         client = self.connection
+        had_output = len(client.out) > 0
         if not (client.blocked or client.closing or client.writing_paused):
             try:
                 self._dispatch()
             except ProtocolError as error:
                 self._refuse_input(error)
-        client.flush()
+        # A client that has sent EXEC is not waiting for OK and QUEUED, so do not wake it for them.
+        if client.answered < self._exec_answer and not had_output:
+            client.flush_with_next_answer()
+        else:
+            client.flush()
 
     def _refuse_input(self, error: ProtocolError) -> None:
         """Answer invalid input, and close the connection.
@@ -200,7 +207,7 @@ class Dispatcher:
     def _pull(self) -> list[list[str]]:
         """Parse the next commands, up to the pipeline limit."""
         client = self.connection
-        available = bounds.pipeline_commands_max - client.waiting - len(client.late)
+        available = bounds.pipeline_commands_max - client.waiting - client.late.size
         if available <= 0:
             self.input.has_more = True
             return []
@@ -247,9 +254,8 @@ class Dispatcher:
                     group = reader.run_joined(client, group)
                 if not transaction.accept(client, row, words):
                     break
-                if transaction.read is not None:
-                    together, transaction.read = transaction.read, None  # it refers back
-                    group = self._read(together, words, group)
+                if client.transaction is not transaction:
+                    group = self._end_transaction(transaction, group)
             elif client.transaction is not None:
                 client.transaction.accept(client, row, words)
             elif row.read:
@@ -281,6 +287,15 @@ class Dispatcher:
         front.stats.commands += taken
         reader.run_joined(client, group)
         return taken
+
+    def _end_transaction(
+        self, transaction: Transaction, group: ReadGroup | None
+    ) -> ReadGroup | None:
+        """Follow up on the command that has ended a transaction. Returns the group for reads."""
+        if transaction.read is not None:
+            group = self._read(transaction.read, exec_words(transaction), group)
+        self._exec_answer = self.connection.answered + self.connection.waiting
+        return group
 
     def _variant_of(self, row: BoundCommand, words: list[str]) -> BoundCommand:
         """The row for these words, if they decide whether the command blocks or runs in steps."""
@@ -337,9 +352,7 @@ class Dispatcher:
         (self._front.rows.unknown if row is None else row.whole.stats_for(words)).refuse(error)
         client.reply(error)
 
-    def _read(
-        self, row: BoundCommand, words: list[str], group: ReadGroup | None
-    ) -> ReadGroup | None:
+    def _read(self, row: BoundCommand, words: Words, group: ReadGroup | None) -> ReadGroup | None:
         client, front = self.connection, self._front
         row.stats.calls += 1
         # After RPUSH has woken a client, LLEN must not count the element that this client gets.
@@ -356,7 +369,8 @@ class Dispatcher:
 
     def _write(self, row: BoundCommand, words: list[str]) -> None:
         client = self.connection
-        (row.stats if row.unwrap is None else row.stats_for(words)).calls += 1
+        stats = row.stats_for(words)
+        stats.calls += 1
         try:
             self._front.proposer.write(client, words, row.offset)
         except CommandError as error:

@@ -1,6 +1,7 @@
 cimport cython
 
-from pyraft_fast._native._resp cimport encode_into
+from pyraft_fast._native._resp cimport begin_array, encode_into
+from pyraft_fast._server.clients.connection cimport Connection
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.reply_budget cimport ReplyBudget
 from pyraft_fast._server.bounds cimport Bounds
@@ -9,11 +10,12 @@ from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller
 
 cdef Bounds bounds
-cdef Py_ssize_t _word_bytes
+cdef Py_ssize_t BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, WORD_BYTES
+cdef object QUEUED, WAIT, Wait
 
 
 cdef class Transaction(Origin):
-    cdef public Origin connection
+    cdef public Connection connection
     cdef Front _front
     cdef public long long offset
     cdef public list commands
@@ -24,7 +26,6 @@ cdef class Transaction(Origin):
     cdef public bint is_broken
     cdef Py_ssize_t _text_bytes
     cdef public Py_ssize_t nbytes
-    cdef Py_ssize_t _answered
     cdef object _instead
     cdef bint _is_read
     cdef bint _is_pipelined
@@ -33,23 +34,32 @@ cdef class Transaction(Origin):
     cdef public object slot
     cdef bint _all_have_keys
 
-    cpdef bint accept(self, Origin connection, BoundCommand row, list words) except -1
-    @cython.locals(size=Py_ssize_t)
+    cpdef bint accept(self, Connection connection, BoundCommand row, list words) except -1
+    @cython.locals(size=Py_ssize_t, nbytes=Py_ssize_t, has_price=bint)
     cdef _add(self, BoundCommand row, list words)
     @cython.locals(row=BoundCommand, writes=bint, is_watched=bint)
-    cdef bint _exec(self, BoundCommand command) except -1
+    cdef bint _exec(self) except -1
     @cython.locals(budget=ReplyBudget)
     cdef bint _may_pipeline(self) except -1
     @cython.locals(caller=Caller, row=BoundCommand, at=Py_ssize_t)
     cdef _admit_again(self)
-    @cython.locals(together=BoundCommand)
-    cdef BoundCommand _as_one_read(self, BoundCommand command)
     @cython.locals(row=BoundCommand)
-    cpdef _run_reads(self, host, _)
+    cdef run_reads(self, host)
     cpdef deliver(self, value, source)
-    cdef _keep(self, value)
+    cdef _keep(self, value, source)
     @cython.locals(begin=Py_ssize_t, proto=int)
-    cpdef encode(self, value)
+    cpdef encode(self, value, row)
     cpdef proceed(self)
     cdef _reply(self)
     cdef bint _must_be_one_command(self) except -1
+
+
+@cython.final
+cdef class ExecWords(list):
+    cdef Transaction transaction
+
+
+@cython.locals(words=ExecWords)
+cpdef ExecWords exec_words(Transaction transaction)
+cpdef multi(Connection connection, words)
+cpdef _run_reads(host, ExecWords words)

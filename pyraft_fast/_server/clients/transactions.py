@@ -13,7 +13,8 @@ one conditional command in the log (see `watches`). So does one with more comman
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from functools import cache
+from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME as ONCE
@@ -21,18 +22,13 @@ from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.lua.costs import COMMAND_STEPS_MAX
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.databases import database_at, inside
+from pyraft_fast._commands.state.watches import Watch, WatchEntry
 from pyraft_fast._commands.words import arity_error, subcommand_error
-from pyraft_fast._limits import (
-    BATCH_COMMANDS_MAX,
-    COMMAND_BYTES_MAX,
-    MIB,
-    REPLY_BYTES_MAX,
-    TRANSACTION_MEMORY_BYTES_MAX,
-    TRANSACTION_STEPS_MAX,
-)
-from pyraft_fast._native._resp import encode_into
+from pyraft_fast._limits import BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, MIB, TRANSACTION_STEPS_MAX
+from pyraft_fast._native._resp import begin_array, encode_into
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_memory import WORD_BYTES
+from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
@@ -51,16 +47,11 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.protocol.replies import Status
 
-if TYPE_CHECKING:
-    from pyraft_fast._commands.state.watches import Watch, WatchEntry
-    from pyraft_fast._server.clients.connection import Connection
-
 SELECT: Final = "select"
 QUEUED: Final = Status("QUEUED")
 REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
 # Of transactions that only read; their commands are counted instead.
 UNREPORTED: Final = CommandStats()
-_word_bytes = WORD_BYTES  # a C integer once compiled
 
 
 class Transaction(Origin):
@@ -70,7 +61,7 @@ class Transaction(Origin):
     """
 
     def __init__(self, connection: Connection) -> None:
-        Origin.__init__(self)
+        self._init_origin()
         self.connection = connection
         self._front = connection.front
         self.read_mode = connection.read_mode
@@ -79,13 +70,11 @@ class Transaction(Origin):
         self._priced = 0  # how many of them do work that depends on the data
         self._has_data_commands_only = True
         self.has_writes = False
-        self.read: BoundCommand | None = (
-            None  # set by EXEC if the connection is to queue it as its own read
-        )
+        # Set by EXEC if the connection is to queue it as a read of its own; see `exec_words`.
+        self.read: BoundCommand | None = None
         self.is_broken = False  # a command was refused, so EXEC is, too
         self._text_bytes = 0
         self.nbytes = 0  # the memory that `commands` takes
-        self._answered = 0  # of the commands; `out` has their answers
         self._instead: Any = None  # replaces the answers in `out`, as an error or nil does
         self._is_read = False  # all of it is one read, which returns the whole reply
         self._is_pipelined = False  # the client's later commands do not wait for it
@@ -98,9 +87,9 @@ class Transaction(Origin):
     def accept(self, connection: Connection, row: BoundCommand, words: list[str]) -> bool:
         """Take a command that the gate has admitted. False: it has to come again later."""
         try:
-            if row.name == "exec":
-                return self._exec(row)
-            if not row.spec.in_multi:
+            if row.connection and row.name == "exec":
+                return self._exec()
+            if not (row.connection and row.spec.in_multi):
                 self._add(row.whole, words)  # no command waits inside a transaction
                 connection.reply(QUEUED)
             elif connection.waiting:
@@ -113,11 +102,11 @@ class Transaction(Origin):
         return True
 
     def _add(self, row: BoundCommand, words: list[str]) -> None:
-        spec = row.spec
-        if row.name == ONCE:
+        if row.unwrap is not None and row.name == ONCE:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
-        if spec.subcommands:
-            _check_subcommand(spec, words)
+        if row.has_subcommands:
+            _check_subcommand(row.spec, words)
+        has_price = row.has_price
         if not (row.write or row.read):
             row = self._as_read(row, words)
             self._has_data_commands_only = False
@@ -125,16 +114,16 @@ class Transaction(Origin):
         for word in words:
             size += len(word)
         self._text_bytes += size
-        nbytes = self.nbytes + size + _word_bytes * (len(words) + 2)  # the list and the pair too
-        if self._text_bytes > COMMAND_BYTES_MAX or nbytes > TRANSACTION_MEMORY_BYTES_MAX:
+        nbytes = self.nbytes + size + WORD_BYTES * (len(words) + 2)  # the list and the pair too
+        if self._text_bytes > COMMAND_BYTES_MAX or nbytes > bounds.transaction_memory_bytes_max:
             raise CommandError(
                 f"a transaction has at most {COMMAND_BYTES_MAX:,} bytes, and takes at most "
-                f"{TRANSACTION_MEMORY_BYTES_MAX // MIB} MiB of memory; split it into several"
+                f"{bounds.transaction_memory_bytes_max // MIB} MiB of memory; split it into several"
             )
         self.commands.append((row, words))
         self.nbytes = nbytes
         self.has_writes = self.has_writes or row.write
-        if spec.price is not None:
+        if has_price:
             self._priced += 1
 
     def _as_read(self, row: BoundCommand, words: list[str]) -> BoundCommand:
@@ -162,7 +151,7 @@ class Transaction(Origin):
 
         return row.as_read(enter)
 
-    def _exec(self, command: BoundCommand) -> bool:
+    def _exec(self) -> bool:
         connection, front = self.connection, self._front
         is_watched = connection in front.watching.by_client
         self._is_pipelined = not is_watched and self._may_pipeline()
@@ -180,18 +169,21 @@ class Transaction(Origin):
             return True
         writes = False  # the gate may have replaced some by their errors
         for row, sent in self.commands:
-            (row.stats if row.unwrap is None else row.stats_for(sent)).calls += 1
+            stats = row.stats_for(sent)
+            stats.calls += 1
             writes = writes or row.write
+        begin_array(self.out, len(self.commands))
         if watched is not None or (writes and self._must_be_one_command()):
             self._watch = front.watching.propose(self, watched)
             connection.expect(1)
         elif writes:
             front.proposer.write_together(self, connection, self.commands)
+            self.commands.clear()  # freeing them later, out of the CPU's cache, is slower
         elif self._is_pipelined:
-            self.read = self._as_one_read(command)
+            self.read = _exec_row(len(self.commands))
         else:
             self._is_read = True
-            front.reader.read(self, self._as_one_read(command), ["exec"])
+            front.reader.read(self, _exec_row(1), exec_words(self))
             if not self.waiting:
                 connection.reply(self._reply())
                 return True
@@ -253,29 +245,23 @@ class Transaction(Origin):
             )
         return front.gate.unavailable()
 
-    def _as_one_read(self, command: BoundCommand) -> BoundCommand:
-        together = BoundCommand("exec", self._run_reads, 1, UNLIMITED, {}, UNREPORTED)
-        together.read, together.read_count = True, len(self.commands)
-        together.whole = command  # by default it is its own, and only a collection could free it
-        return together
-
-    def _run_reads(self, host: object, _: object) -> object:
+    def run_reads(self, host: object) -> object:
         """Run a transaction that only reads, and return its reply. Each read can fail alone."""
         if self.slot is not None:
             self._front.rows.router.check(self.slot)
         for row, words in self.commands:
-            self.encode(row.perform(host, words))
+            self.encode(row.perform(host, words), row)
         return self._reply()
 
     def deliver(self, value: object, source: object) -> None:
         if self._instead is None:
-            self._keep(value)
+            self._keep(value, source)
         if self._is_pipelined and not self.waiting:
             # The client's next answer may follow in this very batch, so we cannot wait to settle.
             self.connection.take(self._reply(), None)
             self.connection.wake(self._front.proposer.dirty)
 
-    def _keep(self, value: object) -> None:
+    def _keep(self, value: object, source: object) -> None:
         if self._watch is not None:
             if not isinstance(value, list):  # else the answers are in `out`
                 self._instead = value
@@ -284,18 +270,17 @@ class Transaction(Origin):
         elif self.slot is not None and isinstance(value, REDIRECTIONS):
             self._instead = value  # the slot has moved, so none of the commands runs
         else:
-            self.encode(value)
+            self.encode(value, source)
 
-    def encode(self, value: object) -> None:
-        """Encode the next answer, or an error if the reply grows too large."""
-        row, begin, proto = self.commands[self._answered][0], len(self.out), self.connection.proto
-        self._answered += 1
-        if isinstance(value, Wait):
+    def encode(self, value: Any, row: object) -> None:
+        """Encode the next answer, which `row` has made, or an error if the reply gets too large."""
+        begin, proto = len(self.out), self.connection.proto
+        if issubclass(type(value), Wait):  # a third of the cost of an `isinstance` that fails
             value = value.at_once
         encode_into(self.out, value, proto, row)
-        if len(self.out) > REPLY_BYTES_MAX:
+        if len(self.out) > bounds.reply_bytes_max:
             del self.out[begin:]
-            error = f"the answers of a transaction have at most {REPLY_BYTES_MAX:,} bytes"
+            error = f"the answers of a transaction have at most {bounds.reply_bytes_max:,} bytes"
             encode_into(self.out, CommandError(error), proto, row)
 
     def refuse(self, error: RaftException) -> None:
@@ -317,7 +302,42 @@ class Transaction(Origin):
     def _reply(self) -> object:
         if self._instead is not None or self.connection.mute:
             return self._instead
-        return {"bypass": f"*{self._answered}\r\n".encode("ascii") + self.out}
+        return {"bypass": self.out}
+
+
+def multi(connection: Connection, words: list[str]) -> bool:
+    """The handler of MULTI."""
+    if connection.transaction is not None:
+        raise CommandError("MULTI calls can not be nested")
+    connection.last_command = "multi"
+    connection.transaction = Transaction(connection)
+    return True  # OK, and quicker to encode
+
+
+class ExecWords(list):  # type: ignore[type-arg]
+    """The words of an EXEC that runs as one read. They lead its handler to the transaction."""
+
+    transaction: Transaction
+
+
+def exec_words(transaction: Transaction) -> ExecWords:
+    """The words with which a transaction that only reads is queued."""
+    words = ExecWords.__new__(ExecWords)
+    words.append("exec")
+    words.transaction = transaction
+    return words
+
+
+@cache
+def _exec_row(read_count: int) -> BoundCommand:
+    """The row of a transaction that runs as one read, and counts as `read_count` reads."""
+    row = BoundCommand("exec", _run_reads, 1, UNLIMITED, {}, UNREPORTED)
+    row.read, row.read_count = True, read_count
+    return row
+
+
+def _run_reads(host: object, words: ExecWords) -> object:
+    return words.transaction.run_reads(host)
 
 
 def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:

@@ -144,7 +144,7 @@ class ClientWatches:
             else:
                 applier.position = place | PIGGYBACKED
                 answer = row.perform(node, asked)
-            transaction.encode(answer)
+            transaction.encode(answer, row)
         return []
 
     def _run(self, words: Words, position: int) -> object:

@@ -22,6 +22,8 @@ cdef class BoundCommand(Signature):
     cdef public BoundCommand whole
     cdef public object waits_if
     cdef public object is_long
+    cdef readonly bint has_subcommands, has_price
 
+    cpdef CommandStats stats_for(self, words)
     cpdef BoundCommand chosen_by(self, words)
     cpdef perform(self, subject, words)

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import DATABASES_MAX
@@ -62,6 +63,11 @@ class BoundCommand(Signature):
         self.whole = self  # for a blocking row, the underlying command
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
         self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
+        self.has_subcommands = self.has_price = False
+
+    def follow(self, spec: CommandSpec) -> None:
+        Signature.follow(self, spec)
+        self.has_subcommands, self.has_price = bool(spec.subcommands), spec.price is not None
 
     def chosen_by(self, words: Words) -> BoundCommand:
         """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""
@@ -69,8 +75,10 @@ class BoundCommand(Signature):
 
     def stats_for(self, words: Words) -> CommandStats:
         """The statistics for a call. RAFT.ONCE counts as the write that it wraps."""
+        if self.unwrap is None:
+            return self.stats
         try:
-            inner: Any = None if self.unwrap is None else self.unwrap(words)[0]
+            inner: Any = self.unwrap(words)[0]
         except (RaftException, IndexError):
             inner = None
         stats: CommandStats = (inner or self).stats

@@ -20,6 +20,7 @@ cdef class Origin:
     cdef public bytearray out
     cdef public bint writing_paused
 
+    cdef _init_origin(self)
     cpdef expect(self, Py_ssize_t count)
     cdef wrote(self, long long serial, Py_ssize_t count)
     cdef piggybacked(self, BoundCommand row)

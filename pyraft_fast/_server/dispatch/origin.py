@@ -24,6 +24,10 @@ class Origin:
     """A connection, an in-process call or a transaction."""
 
     def __init__(self) -> None:
+        self._init_origin()
+
+    def _init_origin(self) -> None:
+        """Set the fields. Compiled subclasses can call this far more cheaply than `__init__`."""
         self.waiting = 0  # commands without an answer
         self.reads: Reads = NO_READS  # the newest of them, which wait for a round
         self.queued_count = 0  # the commands that `reads` stand for

@@ -21,6 +21,7 @@ from pyraft_fast._commands.state.copies import copy_small
 from pyraft_fast._commands.state.databases import database_at, name_in, within
 from pyraft_fast._commands.state.handler_warnings import OTHER_DATABASE
 from pyraft_fast._commands.state.value_check import writing
+from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.commands.entries import as_replayed
@@ -188,7 +189,7 @@ class DispatchTable:
         """Look up a command from the log. Returns None if this node lacks it."""
         if not isinstance(name, str):
             return None
-        if offset < 0 and (known := self._logged_inside.get((offset, name))) is not None:
+        if offset and (known := self._logged_inside.get((offset, name))) is not None:
             return known
         version = self.version
         spec = self._logged_spec(max(0, offset), name)
@@ -214,7 +215,7 @@ class DispatchTable:
         row.spec, row.write, row.offset = spec, True, min(0, offset)
         row.is_built_in = spec.source is Source.BUILT_IN
         self._count(row, name.lower() if offset < 0 else shown)
-        if offset < 0:
+        if offset < 0 or (offset == SYSTEM_OFFSET and name in (WATCH, EXEC)):
             self._cache(self._logged_inside, (offset, name), row, version)
         elif not offset:
             self._cache(self.logged, name, row, version)

@@ -1,6 +1,19 @@
 cimport cython
 
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+from pyraft_fast._server.dispatch.origin cimport Origin
 from pyraft_fast._server.writes.calls cimport CallTally
+
+
+@cython.final
+cdef class PiggybackedRead:
+    cdef readonly Origin origin
+    cdef readonly BoundCommand row
+    cdef readonly object words
+
+
+@cython.locals(read=PiggybackedRead)
+cpdef PiggybackedRead piggybacked_read(Origin origin, BoundCommand row, words)
 
 
 cdef class OpenBatch(CallTally):

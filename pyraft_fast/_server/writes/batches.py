@@ -10,7 +10,7 @@ clients have timed out. So resending all of them in order is always safe, and cl
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch
@@ -19,12 +19,19 @@ from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.writes.calls import CallTally
 
 
-class PiggybackedRead(NamedTuple):
+class PiggybackedRead:
     """A read that is executed between the commands of a batch."""
 
     origin: Origin
     row: BoundCommand
     words: Words
+
+
+def piggybacked_read(origin: Origin, row: BoundCommand, words: Words) -> PiggybackedRead:
+    """A read whose answer goes to `origin`."""
+    read = PiggybackedRead.__new__(PiggybackedRead)
+    read.origin, read.row, read.words = origin, row, words
+    return read
 
 
 Ops: TypeAlias = "list[Origin | PiggybackedRead]"

@@ -3,7 +3,7 @@ cimport cython
 from pyraft_fast._native._entry cimport add_command
 from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._native._system cimport monotonic_ns
-from pyraft_fast._server.writes.batches cimport OpenBatch, SentBatch, sent_batch
+from pyraft_fast._server.writes.batches cimport OpenBatch, SentBatch, piggybacked_read, sent_batch
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.dispatch.origin cimport Origin
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
@@ -67,8 +67,10 @@ cdef class Proposer:
     cpdef Py_ssize_t piggybacks_left(self, Origin origin) except? -1
     cpdef bint may_piggyback(self, Origin origin) except -1
     cpdef piggyback(self, Origin origin, row, words)
-    @cython.locals(row=BoundCommand, writes=list, nbytes=Py_ssize_t)
+    @cython.locals(row=BoundCommand)
     cpdef write_together(self, Origin origin, Origin sender, list commands)
+    @cython.locals(row=BoundCommand, count=Py_ssize_t, nbytes=Py_ssize_t)
+    cdef _add_writes(self, list commands)
     cdef _first(self, OpenBatch batch)
     cdef _schedule(self)
     @cython.locals(is_free=bint)

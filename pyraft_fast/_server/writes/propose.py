@@ -50,6 +50,7 @@ from pyraft_fast._server.writes.batches import (
     Ops,
     PiggybackedRead,
     SentBatch,
+    piggybacked_read,
     sent_batch,
 )
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
@@ -211,7 +212,7 @@ class Proposer:
 
     def piggyback(self, origin: Origin, row: BoundCommand, words: Words) -> None:
         """Let a read piggyback on the open batch, behind the write of its origin there."""
-        self.open.ops.append(PiggybackedRead(origin, row, words))
+        self.open.ops.append(piggybacked_read(origin, row, words))
         origin.piggybacked(row)
 
     def write_together(
@@ -224,27 +225,38 @@ class Proposer:
         """
         if sender.noop_writes:
             self.propose_queued(sender)
-        writes = []
-        for row, words in commands:
-            if row.write:
-                writes.append((row.offset, words))
         try:
-            nbytes = self._open_for_writes().commands.add_all(writes)
+            self._add_writes(commands)
         except CommandError:
             if not self.open.ops:
                 raise
             self._close()  # they may fit into one of their own
-            nbytes = self._open_for_writes().commands.add_all(writes)
+            self._add_writes(commands)
         batch = self.open
-        self._grown_to(batch, nbytes)
         self._enter(sender, batch, 1)
-        sender.count_piggybacks(len(commands) - len(writes))
-        for offset, words in writes if self._codes else ():
-            self._note_calls(batch, offset, words)
         for row, words in commands:
-            batch.ops.append(origin if row.write else PiggybackedRead(origin, row, words))
+            if row.write:
+                batch.ops.append(origin)
+                if self._codes:
+                    self._note_calls(batch, row.offset, words)
+            else:
+                batch.ops.append(piggybacked_read(origin, row, words))
+                sender.count_piggybacks(1)
         origin.expect(len(commands))
         self._close_full(batch)
+
+    def _add_writes(self, commands: list[tuple[BoundCommand, list[str]]]) -> None:
+        """Encode all writes among `commands` into the open batch, or none of them."""
+        batch = self._open_for_writes()
+        count, nbytes = len(batch.commands), batch.nbytes
+        try:
+            for row, words in commands:
+                if row.write:
+                    nbytes = add_command(batch.commands, words, row.offset)
+        except BaseException:
+            batch.commands.truncate(count, batch.nbytes)
+            raise
+        self._grown_to(batch, nbytes)
 
     def write_ahead(self, words: Words, offset: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""

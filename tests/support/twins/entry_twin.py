@@ -159,14 +159,8 @@ class Batch:
         self.parts.append(part)
         return sum(map(len, self.parts))
 
-    def add_all(self, commands: Any) -> None:
-        kept = self.parts[:]
-        try:
-            for offset, words in commands:
-                self.add(words, offset)
-        except BaseException:
-            self.parts = kept
-            raise
+    def truncate(self, count: int, nbytes: int) -> None:
+        del self.parts[count:]
 
     def take(self) -> bytes:
         data = b"".join(self.parts)

@@ -45,7 +45,8 @@ DAY = 86_400
 def entry(index: int, *commands: tuple[int, list[Any]], term: int = 1, batch: int = 0) -> bytes:
     """Entry N is logged in second N."""
     payload = Batch()
-    payload.add_all(commands or [(0, ["set", "k", str(index)])])
+    for offset, words in commands or [(0, ["set", "k", str(index)])]:
+        payload.add(words, offset)
     count, time_ms = payload.count, EPOCH_MS + 1000 * index
     return seal(KIND_COMMANDS, index, term, time_ms, bool(batch), 1, batch, count, payload.take())
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import select
 import threading
 from pathlib import Path
 from typing import Any
@@ -12,7 +13,6 @@ import pytest
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._limits import BATCH_COMMANDS_MAX
 from pyraft_fast._server.bounds import bounds
-from pyraft_fast._server.clients import transactions
 from pyraft_fast._server.writes import propose
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
@@ -55,6 +55,31 @@ def test_a_transaction_is_one_entry_and_nothing_comes_between(tmp_path: Path) ->
         assert told[6] == [2, "2", "OK", "-ERR value is not an integer or out of range", "a"]
         assert told[7] == "2"
         assert len(log.records) == entries + 1
+
+
+def test_a_transaction_that_came_in_one_piece_is_answered_in_one(tmp_path: Path) -> None:
+    log = FakeLog()
+    log.commit = False
+    with running(tmp_path, log) as node, node.client() as client:
+        client.send("MULTI", "INCR k", "EXEC")
+        eventually(lambda: log.kept)
+        node.in_loop(lambda: None)  # the turn that took the commands is over
+        assert not select.select([client.socket], [], [], 0)[0]
+        node.in_loop(log.commit_kept)
+        node.in_loop(node.consensus().pump)
+        assert [client.reply() for _ in range(3)] == ["OK", "QUEUED", [1]]
+
+
+@pytest.mark.parametrize(
+    ("queued", "end", "answer"),
+    [("INCR k", "EXEC", [1]), ("GET k", "EXEC", [None]), ("INCR k", "DISCARD", "OK")],
+)
+def test_a_blocking_command_does_not_hold_back_the_transaction_before_it(
+    tmp_path: Path, queued: str, end: str, answer: object
+) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        client.send("MULTI", queued, end, "BLPOP empty 0")
+        assert [client.reply() for _ in range(3)] == ["OK", "QUEUED", answer]
 
 
 def send_in_one_turn(node: FakeNode, client: Client, *lines: str) -> None:
@@ -203,7 +228,7 @@ def test_a_long_transaction_is_one_entry(tmp_path: Path, count: int) -> None:
 def test_a_transaction_that_takes_too_much_memory_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(transactions, "TRANSACTION_MEMORY_BYTES_MAX", 2000)
+    monkeypatch.setattr(bounds, "transaction_memory_bytes_max", 2000)
     with running(tmp_path) as node, node.client() as client:
         client.send("MULTI", *["INCR k"] * 20, "EXEC", "GET k")
         told = [client.reply() for _ in range(23)]
@@ -302,7 +327,7 @@ def test_an_answer_is_what_was_returned_and_not_what_became_of_it(tmp_path: Path
 def test_answers_that_are_too_long_together_fail_for_themselves(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(transactions, "REPLY_BYTES_MAX", 100)
+    monkeypatch.setattr(bounds, "reply_bytes_max", 100)
     with running(tmp_path) as node, node.client() as client:
         client.ask("SET k " + "x" * 80)
         told = client.ask("MULTI", "GET k", "GET k", "SET l 1", "EXEC")[4]

@@ -270,7 +270,7 @@ def test_commands_wait_outside_when_too_many_bytes_are_unanswered(
         sending = threading.Thread(target=client.send, args=[f"ECHO {long}"] * 500)
         sending.start()
         eventually(lambda: not one.input.is_reading)
-        assert sum(len(value) for _, value in one.late) < 2_000_000
+        assert sum(len(value) for value in one.late) < 2_000_000
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
         assert client.reply() == "OK"
