@@ -13,10 +13,13 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
 from cpython.unicode cimport PyUnicode_AsEncodedString
-from libc.math cimport floor, trunc
+from libc.math cimport INFINITY, fabs, floor, isfinite, isnan, trunc
 from libc.stddef cimport ptrdiff_t
-from libc.stdlib cimport free, malloc, realloc
-from libc.string cimport memcpy, strpbrk
+from libc.stdint cimport INT8_MIN, INT16_MIN, INT32_MIN, UINT8_MAX, UINT16_MAX, UINT32_MAX
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdio cimport snprintf
+from libc.stdlib cimport free, malloc, realloc, strtod
+from libc.string cimport memcpy, memset, strchr, strcmp, strcspn, strlen, strncmp, strpbrk
 
 from lupa import lua51
 
@@ -32,6 +35,9 @@ cdef extern from "Python.h":
     const unsigned char* PyUnicode_1BYTE_DATA(object text)
     Py_ssize_t PyUnicode_GET_LENGTH(object text)
 
+cdef extern from "resp_bytes.h":
+    int resp_hex(char digit) noexcept
+
 cdef extern from "word_text.h":
     str word_text(const char* p, Py_ssize_t size)
     str name_text(const char* p, Py_ssize_t size)
@@ -45,6 +51,10 @@ cdef enum:
     REPLY_STEPS_MAX = 80000000  # ten million values; a table may contain itself many times
     RESULTS_MAX = 8000  # the most that fit on Lua's stack
     BALLAST_BYTES = 393216
+    NAME_PLACE = 1  # in the registry; see `set_script`
+    SOURCE_PLACE = 2
+    ENTRY_PLACE = 3
+    FIRST_KEY = 3  # among the words of EVAL
 
 
 @cython.final
@@ -61,7 +71,7 @@ cdef class LuaState:
     cdef Bounds bounds
     cdef long long steps_max
     cdef bytes too_long
-    cdef list functions  # keeps the Python functions alive that Lua calls
+    cdef dict functions  # by id; keeps the Python functions alive that Lua calls
     cdef object raised  # an exception from one of them
     cdef readonly object journal
     cdef int protocol
@@ -78,7 +88,7 @@ cdef class LuaState:
         self.bounds.is_metered = is_metered
         self.too_long = too_long
         self.steps_max = steps_max
-        self.functions = []
+        self.functions = {}
         self.protocol = 2
         self.bounds.reply_left = REPLY_STEPS_MAX
         self.bounds.most = memory_bytes_max
@@ -91,7 +101,10 @@ cdef class LuaState:
         self.lua = lua_newstate(allocate_in_heap if has_heap else allocate, &self.bounds)
         if self.lua == NULL:
             raise MemoryError("no memory for an interpreter of scripts")
-        if has_heap:  # without `package`, which copies environment variables to the heap
+
+    def open_libraries(self):
+        """Make Lua's standard library global."""
+        if self.bounds.heap.head != NULL:  # without `package`, which copies environment variables
             lua_pushcclosure(self.lua, open_libraries, 0)
             lua_call(self.lua, 0, 0)
         else:
@@ -105,66 +118,89 @@ cdef class LuaState:
             lua_close(self.lua)
 
     def save(self):
-        """Return an image of the heap. Not after `begin`, until the heap is restored."""
+        """Return an image of the whole heap. Not while a script runs."""
         cdef HeapHead* head = self.bounds.heap.head
         head.used = self.bounds.used
-        return (<char*> head)[:head.top]
+        return extent_of(head, 0, head.top)
 
-    def restore(self, bytes image not None, /):
+    def save_reachable(self):
+        """Collect the garbage, and return an image of the rest."""
+        cdef size_t before = 0
+        while self.bounds.used != before:  # each round halves the table of strings, if it can
+            before = self.bounds.used
+            lua_gc(self.lua, LUA_GCCOLLECT, 0)
+        self.bounds.heap.head.used = self.bounds.used
+        return image_in_use(self.bounds.heap.head)
+
+    cpdef restore(self, bytes image):
         """Go back to an image that this state has saved."""
-        cdef Heap* heap = &self.bounds.heap
-        clear_heap(heap)
-        if not resize_heap(heap, max(heap.size, <size_t> len(image))):
-            raise MemoryError("no memory for an interpreter of scripts")
-        memcpy(heap.head, PyBytes_AS_STRING(image), len(image))
-        heap.is_running = False
-        self.bounds.used = heap.head.used
+        restore_heap(&self.bounds.heap, image)
+        self.bounds.used = self.bounds.heap.head.used
         self.bounds.steps_left = self.steps_max
+        self.bounds.meters_comparisons = True
 
     def clear(self):
-        """Free the memory that a script took. Only `restore` may follow."""
+        """Free the memory that a script took. Only `restore` or `run` may follow."""
         clear_heap(&self.bounds.heap)
 
-    def begin(self, journal, bint meters_comparisons=False, /):
+    cpdef begin(self, journal, bint meters_comparisons=False):
         """Prepare to run a script with this journal."""
         self.bounds.meters_comparisons = meters_comparisons
         self.journal = journal
         self.protocol = 2
         self.bounds.heap.is_running = True
 
-    def load(self, bytes text not None, bytes name not None, dict host not None, /):
-        """Run a chunk and return the functions that it returns. It gets `host` and then:
+    def run(self, bytes image not None, journal, words, Py_ssize_t key_count, name, /):
+        """Restore an image, and call its entry (`set_script`) with keys, arguments and `name`.
 
-        - `call(...)` runs a command, and returns its reply and whether that is an error.
-        - `set_protocol(2 or 3)` chooses the RESP version of later replies.
-        - `bounded(handler, work)` is `xpcall` with the step limit; it returns the result first.
-        - `is_over()` tells whether the steps are used up.
-        - `are_empty(tables)` is faster than the same check in Lua.
-        - `unpack` is Lua's, with a limit.
-        - `search()` returns a table of the string functions that take patterns.
-        - `meter()` returns `spend`, `priced`, `shifting` and `resuming` (_lua_meter.pxi).
-        - `ballast()` is for a state with a heap, and returns a value that must be kept.
+        `words` is a command such as EVAL. The result is like that of a `LuaFunction`.
         """
         cdef lua_State* lua = self.lua
-        made = []
+        cdef int status
+        cdef locale_t before = uselocale(plain_locale)
+        try:
+            self.restore(image)
+            self.begin(journal, True)
+            if name:
+                push_text(lua, name)
+                lua_rawseti(lua, LUA_REGISTRYINDEX, NAME_PLACE)
+            lua_pushcclosure(lua, explain, 0)
+            lua_rawgeti(lua, LUA_REGISTRYINDEX, ENTRY_PLACE)
+            push_words(lua, words, FIRST_KEY, FIRST_KEY + key_count)
+            push_words(lua, words, FIRST_KEY + key_count, len(words))
+            push(lua, name, PLAIN)
+            count_from_zero(lua)
+            status = self.call(3, 1, 1)
+            return status == 0, read(lua, -1, 0)
+        finally:
+            clear_heap(&self.bounds.heap)
+            uselocale(before)
+
+    cdef int call(self, int argument_count, int result_count, int handler_place) except -1:
+        """`lua_pcall` within the memory limit. Raises what a Python callback has raised."""
+        self.bounds.strict = True
+        status = lua_pcall(self.lua, argument_count, result_count, handler_place)
+        self.bounds.strict = False
+        if self.raised is not None:
+            raised, self.raised = self.raised, None
+            raise raised
+        self.bounds.reply_left = REPLY_STEPS_MAX
+        return status
+
+    def load(self, bytes text not None, bytes name not None, /, *arguments):
+        """Run a chunk with these arguments, and return the functions that it returns."""
+        cdef lua_State* lua = self.lua
+        functions = []
         status = luaL_loadbuffer(lua, PyBytes_AS_STRING(text), len(text), PyBytes_AS_STRING(name))
         if not status:
-            push(lua, host, PLAIN)
-            lua_pushcclosure(lua, call_command, 0)
-            lua_pushcclosure(lua, set_protocol, 0)
-            lua_pushcclosure(lua, call_bounded, 0)
-            lua_pushcclosure(lua, is_over, 0)
-            lua_pushcclosure(lua, are_empty, 0)
-            lua_pushcclosure(lua, unpack, 0)
-            lua_pushcclosure(lua, make_search, 0)
-            lua_pushcclosure(lua, make_meter, 0)
-            lua_pushcclosure(lua, ballast, 0)
-            status = lua_pcall(lua, 10, LUA_MULTRET, 0)
+            for argument in arguments:
+                push(lua, argument, PLAIN)
+            status = lua_pcall(lua, <int> len(arguments), LUA_MULTRET, 0)
         if status:
             raise ValueError(f"cannot load {name.decode()}: {read(lua, -1, 0)}")
         while lua_gettop(lua) > 0:
-            made.append(LuaFunction(self, luaL_ref(lua, LUA_REGISTRYINDEX)))
-        return made[::-1]
+            functions.append(LuaFunction(self, luaL_ref(lua, LUA_REGISTRYINDEX)))
+        return functions[::-1]
 
 
 @cython.final
@@ -185,20 +221,12 @@ cdef class LuaFunction:
         """
         cdef LuaState state = self.state
         cdef lua_State* lua = state.lua
-        cdef int status
         cdef locale_t before = uselocale(plain_locale)
         try:
             lua_rawgeti(lua, LUA_REGISTRYINDEX, self.place)
             for argument in arguments:
                 push(lua, argument, PLAIN)
-            state.bounds.strict = True
-            status = lua_pcall(lua, <int> len(arguments), 2, 0)
-            state.bounds.strict = False
-            if state.raised is not None:
-                raised, state.raised = state.raised, None
-                raise raised
-            state.bounds.reply_left = REPLY_STEPS_MAX
-            if status:
+            if state.call(<int> len(arguments), 2, 0):
                 return False, read(lua, -1, 0)
             return lua_toboolean(lua, 1) != 0, read(lua, 2, 0)
         finally:
@@ -228,20 +256,35 @@ cdef int ballast(lua_State* lua) noexcept:
     return 1
 
 
+cdef int set_script(lua_State* lua) noexcept:
+    """`set_script(name, chunk_name, entry)`: name it in errors, and choose what `run` calls.
+
+    The three take the places of the first three `LuaFunction`s, which can then be collected.
+    """
+    lua_rawseti(lua, LUA_REGISTRYINDEX, ENTRY_PLACE)
+    lua_rawseti(lua, LUA_REGISTRYINDEX, SOURCE_PLACE)
+    lua_rawseti(lua, LUA_REGISTRYINDEX, NAME_PLACE)
+    return 0
+
+
 cdef int call_bounded(lua_State* lua) noexcept:
+    """`bounded(handler, work)`: `xpcall` with the step limit. It returns the result first."""
+    count_from_zero(lua)
+    cdef int status = lua_pcall(lua, 0, 1, 1)
+    lua_sethook(lua, NULL, 0, 0)
+    lua_pushboolean(lua, status == 0)
+    return 2
+
+
+cdef void count_from_zero(lua_State* lua) noexcept:
     cdef Bounds* bounds = bounds_of(lua)
     cdef long long steps = (<LuaState> bounds.state).steps_max
-    cdef int status
     bounds.steps_left = steps
     bounds.next_breath = steps - BREATH_STEPS
     if bounds.is_metered:
         lua_sethook(lua, sample_steps, LUA_MASKCOUNT, SAMPLE_STEPS)
     else:
         lua_sethook(lua, count_steps, LUA_MASKCOUNT, <int> min(steps, BREATH_STEPS))
-    status = lua_pcall(lua, 0, 1, 1)
-    lua_sethook(lua, NULL, 0, 0)
-    lua_pushboolean(lua, status == 0)
-    return 2
 
 
 cdef void count_steps(lua_State* lua, void* record) noexcept:
@@ -258,11 +301,13 @@ cdef void count_steps(lua_State* lua, void* record) noexcept:
 
 
 cdef int is_over(lua_State* lua) noexcept:
+    """Whether the steps are used up."""
     lua_pushboolean(lua, bounds_of(lua).steps_left <= 0)
     return 1
 
 
 cdef int are_empty(lua_State* lua) noexcept:
+    """`are_empty(tables)`, which is faster than the same check in Lua."""
     cdef int place = 1
     while True:
         lua_rawgeti(lua, 1, place)
@@ -296,11 +341,13 @@ cdef int unpack(lua_State* lua) noexcept:
 
 
 cdef int set_protocol(lua_State* lua) noexcept:
+    """`set_protocol(2 or 3)`: choose the RESP version of later replies."""
     (<LuaState> bounds_of(lua).state).protocol = <int> lua_tonumber(lua, 1)
     return 0
 
 
 cdef int call_command(lua_State* lua) noexcept:
+    """Run a command, and return its reply and whether that is an error."""
     charge_call(lua, CALL_STEPS)
     cdef int count = serve(lua, False)
     return lua_error(lua) if count < 0 else count
@@ -336,5 +383,10 @@ cdef int serve(lua_State* lua, bint is_function) noexcept:
 
 
 include "_lua_meter.pxi"
+include "_lua_errors.pxi"
+include "_lua_buffer.pxi"
 include "_lua_values.pxi"
 include "_lua_search.pxi"
+include "_lua_json.pxi"
+include "_lua_msgpack.pxi"
+include "_lua_native.pxi"

@@ -9,6 +9,12 @@ cdef extern from *:
     typedef int (*lua_CFunction)(lua_State *);
     typedef void *(*lua_Alloc)(void *context, void *block, size_t old_size, size_t size);
     typedef void (*lua_Hook)(lua_State *, void *record);
+    typedef struct {
+        int event;
+        const char *name, *namewhat, *what, *source;
+        int currentline, nups, linedefined, lastlinedefined;
+        char short_src[256]; /* 60 unless Lua was configured otherwise, so it has room for i_ci */
+    } lua_Debug;
 
     #define LUA_API_FUNCTIONS(F) \\
         F(lua_State *, lua_newstate, (lua_Alloc, void *)) \\
@@ -25,10 +31,12 @@ cdef extern from *:
         F(void *, lua_touserdata, (lua_State *, int)) \\
         F(lua_CFunction, lua_tocfunction, (lua_State *, int)) \\
         F(lua_State *, lua_tothread, (lua_State *, int)) \\
+        F(const char *, lua_getupvalue, (lua_State *, int, int)) \\
         F(void, lua_pushnil, (lua_State *)) \\
         F(void, lua_pushboolean, (lua_State *, int)) \\
         F(void, lua_pushnumber, (lua_State *, double)) \\
         F(void, lua_pushlstring, (lua_State *, const char *, size_t)) \\
+        F(const char *, lua_pushfstring, (lua_State *, const char *, ...)) \\
         F(void, lua_pushlightuserdata, (lua_State *, void *)) \\
         F(void, lua_pushcclosure, (lua_State *, lua_CFunction, int)) \\
         F(void, lua_createtable, (lua_State *, int, int)) \\
@@ -37,8 +45,15 @@ cdef extern from *:
         F(void, lua_rawgeti, (lua_State *, int, int)) \\
         F(void, lua_rawseti, (lua_State *, int, int)) \\
         F(int, lua_next, (lua_State *, int)) \\
+        F(void, lua_pushstring, (lua_State *, const char *)) \\
+        F(void, lua_setfield, (lua_State *, int, const char *)) \\
+        F(void, lua_concat, (lua_State *, int)) \\
+        F(int, lua_getstack, (lua_State *, int, lua_Debug *)) \\
+        F(int, lua_getinfo, (lua_State *, const char *, lua_Debug *)) \\
+        F(int, luaL_callmeta, (lua_State *, int, const char *)) \\
         F(int, lua_pcall, (lua_State *, int, int, int)) \\
         F(int, lua_error, (lua_State *)) \\
+        F(int, lua_gc, (lua_State *, int, int)) \\
         F(int, lua_sethook, (lua_State *, lua_Hook, int, int)) \\
         F(void, luaL_openlibs, (lua_State *)) \\
         F(int, luaopen_base, (lua_State *)) \\
@@ -51,6 +66,7 @@ cdef extern from *:
         F(int, luaL_error, (lua_State *, const char *, ...)) \\
         F(int, luaL_argerror, (lua_State *, int, const char *)) \\
         F(const char *, luaL_checklstring, (lua_State *, int, size_t *)) \\
+        F(double, luaL_checknumber, (lua_State *, int)) \\
         F(double, luaL_optnumber, (lua_State *, int, double)) \\
         F(const char *, lua_typename, (lua_State *, int)) \\
         F(void *, lua_newuserdata, (lua_State *, size_t)) \\
@@ -65,11 +81,14 @@ cdef extern from *:
 
     enum {
         LUA_REGISTRYINDEX = -10000,
+        LUA_GLOBALSINDEX = -10002,
         LUA_FIRST_UPVALUE = -10003,
         LUA_MULTRET = -1,
         LUA_MASKCOUNT = 8,
+        LUA_GCCOLLECT = 2,
         LUA_TNIL = 0,
         LUA_TBOOLEAN = 1,
+        LUA_TLIGHTUSERDATA = 2,
         LUA_TNUMBER = 3,
         LUA_TSTRING = 4,
         LUA_TTABLE = 5,
@@ -87,16 +106,22 @@ cdef extern from *:
     }
     """
     ctypedef struct lua_State
+    ctypedef struct lua_Debug:
+        const char* source
+        int currentline
     ctypedef int (*lua_CFunction)(lua_State*) noexcept
     ctypedef void* (*lua_Alloc)(void*, void*, size_t, size_t) noexcept nogil
     ctypedef void (*lua_Hook)(lua_State*, void*) noexcept
     enum:
         LUA_REGISTRYINDEX
+        LUA_GLOBALSINDEX
         LUA_FIRST_UPVALUE
         LUA_MULTRET
         LUA_MASKCOUNT
+        LUA_GCCOLLECT
         LUA_TNIL
         LUA_TBOOLEAN
+        LUA_TLIGHTUSERDATA
         LUA_TNUMBER
         LUA_TSTRING
         LUA_TTABLE
@@ -116,10 +141,12 @@ cdef extern from *:
     void* lua_touserdata(lua_State* lua, int index) noexcept
     lua_CFunction lua_tocfunction(lua_State* lua, int index) noexcept
     lua_State* lua_tothread(lua_State* lua, int index) noexcept
+    const char* lua_getupvalue(lua_State* lua, int index, int number) noexcept
     void lua_pushnil(lua_State* lua) noexcept
     void lua_pushboolean(lua_State* lua, int value) noexcept
     void lua_pushnumber(lua_State* lua, double value) noexcept
     void lua_pushlstring(lua_State* lua, const char* data, size_t size) noexcept
+    const char* lua_pushfstring(lua_State* lua, const char* text, ...) noexcept
     void lua_pushlightuserdata(lua_State* lua, void* pointer) noexcept
     void lua_pushcclosure(lua_State* lua, lua_CFunction function, int count) noexcept
     void lua_createtable(lua_State* lua, int places, int names) noexcept
@@ -128,8 +155,15 @@ cdef extern from *:
     void lua_rawgeti(lua_State* lua, int index, int place) noexcept
     void lua_rawseti(lua_State* lua, int index, int place) noexcept
     int lua_next(lua_State* lua, int index) noexcept
+    void lua_pushstring(lua_State* lua, const char* text) noexcept
+    void lua_setfield(lua_State* lua, int index, const char* name) noexcept
+    void lua_concat(lua_State* lua, int count) noexcept
+    int lua_getstack(lua_State* lua, int level, lua_Debug* frame) noexcept
+    int lua_getinfo(lua_State* lua, const char* fields, lua_Debug* frame) noexcept
+    int luaL_callmeta(lua_State* lua, int index, const char* name) noexcept
     int lua_pcall(lua_State* lua, int arguments, int results, int handler) noexcept
     int lua_error(lua_State* lua) noexcept
+    int lua_gc(lua_State* lua, int action, int value) noexcept
     int lua_sethook(lua_State* lua, lua_Hook hook, int mask, int count) noexcept
     void luaL_openlibs(lua_State* lua) noexcept
     int luaopen_base(lua_State* lua) noexcept
@@ -142,6 +176,7 @@ cdef extern from *:
     int luaL_error(lua_State* lua, const char* text, ...) noexcept
     int luaL_argerror(lua_State* lua, int place, const char* text) noexcept
     const char* luaL_checklstring(lua_State* lua, int place, size_t* size) noexcept
+    double luaL_checknumber(lua_State* lua, int place) noexcept
     double luaL_optnumber(lua_State* lua, int place, double otherwise) noexcept
     const char* lua_typename(lua_State* lua, int kind) noexcept
     void* lua_newuserdata(lua_State* lua, size_t size) noexcept

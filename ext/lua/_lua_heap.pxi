@@ -7,6 +7,9 @@
 # Lua hashes the low 32 bits of an address, so every heap starts at a multiple of 4 GiB. Large
 # blocks are strings and arrays, whose addresses mean nothing. A running script gets them from
 # malloc, which can reuse their space for other sizes.
+#
+# An image of a heap is a series of extents, each followed by its bytes. It leaves out the blocks
+# that have been given up, so a short script starts by copying 15 KB, not the whole sandbox.
 
 cdef extern from "platform.h" nogil:
     enum:
@@ -19,12 +22,22 @@ cdef extern from "platform.h" nogil:
 cdef enum:
     SMALL_BYTES_MAX = 1024  # the largest object, a closure with 60 upvalues, has 520
     HEAP_BYTES_KEPT = 4194304  # between runs
+    SKIPPED_WORDS_MIN = 8  # a shorter gap between two extents is quicker to copy than to skip
 
 
 cdef struct HeapHead:  # the first bytes of a heap
     size_t top  # the offset of the first byte that was never allocated
     size_t used  # by Lua's count, when the heap was saved
     void* unused[(SMALL_BYTES_MAX >> 3) + 1]  # for each size, a linked list of free blocks
+
+
+cdef struct FreeBlock:
+    FreeBlock* next
+    size_t size  # of a large one; those are listed under size 0, and never used again
+
+
+cdef struct Extent:
+    size_t offset, size
 
 
 cdef struct LargeBlock:
@@ -118,6 +131,9 @@ cdef inline void free_block(Heap* heap, void* block, size_t size) noexcept nogil
         heap.head.unused[(size + 7) // 8] = block
     elif is_from_malloc(heap, block):
         free(unlink_block(<LargeBlock*> block - 1))
+    else:
+        (<FreeBlock*> block)[0] = FreeBlock(<FreeBlock*> heap.head.unused[0], size)
+        heap.head.unused[0] = block
 
 
 cdef void* allocate_in_heap(
@@ -142,3 +158,54 @@ cdef void* allocate_in_heap(
         free_block(&bounds.heap, old, old_size)
     bounds.used += size - old_size
     return block
+
+
+cdef bytes extent_of(HeapHead* head, size_t offset, size_t size):
+    cdef Extent extent = Extent(offset, size)
+    return (<char*> &extent)[:sizeof(Extent)] + (<char*> head)[offset:offset + size]
+
+
+cdef bytearray give_up_free_blocks(HeapHead* head):
+    """Empty the lists of free blocks. Return a flag for each word of the heap: 1 if it was free."""
+    cdef bytearray is_free = bytearray(head.top // 8)
+    cdef char* flags = is_free
+    cdef FreeBlock* block
+    cdef size_t words
+    for words in range(SMALL_BYTES_MAX // 8 + 1):
+        block = <FreeBlock*> head.unused[words]
+        head.unused[words] = NULL
+        while block != NULL:
+            memset(flags + (<char*> block - <char*> head) // 8, 1, words or (block.size + 7) // 8)
+            block = block.next
+    return is_free
+
+
+cdef bytes image_in_use(HeapHead* head):
+    """Give up the free blocks, and return an image of the others."""
+    cdef bytearray is_free = give_up_free_blocks(head)
+    cdef bytes gap = b"\1" * SKIPPED_WORDS_MIN
+    cdef Py_ssize_t start = 0, end
+    is_free += gap
+    extents = []
+    while start >= 0:
+        end = is_free.find(gap, start)
+        extents.append(extent_of(head, 8 * start, 8 * (end - start)))
+        start = is_free.find(0, end)
+    return b"".join(extents)
+
+
+cdef int restore_heap(Heap* heap, bytes image) except -1:
+    cdef const char* at = PyBytes_AS_STRING(image)
+    cdef const char* end = at + PyBytes_GET_SIZE(image)
+    cdef size_t top = (<HeapHead*> (at + sizeof(Extent))).top
+    cdef Extent* extent
+    clear_heap(heap)
+    if not resize_heap(heap, max(heap.size, top)):
+        raise MemoryError("no memory for an interpreter of scripts")
+    while at < end:
+        extent = <Extent*> at
+        at += sizeof(Extent)
+        memcpy(<char*> heap.head + extent.offset, at, extent.size)
+        at += extent.size
+    heap.is_running = False
+    return 0

@@ -35,6 +35,8 @@ cdef enum:
     PASSED_BYTES_PER_STEP = 4
     COPIED_BYTES_PER_STEP = 128
     COMPARED_BYTES_PER_STEP = 128
+    CODEC_VALUE_STEPS = 4  # per value in JSON or MessagePack
+    CODEC_BYTES_PER_STEP = 8
 
 
 cdef inline void charge(Bounds* bounds, long long steps) noexcept:
@@ -46,6 +48,16 @@ cdef void stop_if_over(lua_State* lua, Bounds* bounds) noexcept:
     if bounds.is_metered and bounds.steps_left <= 0:
         lua_pushlstring(lua, bounds.too_long, bounds.too_long_size)
         lua_error(lua)
+
+
+cdef void charge_work(lua_State* lua, long long steps) noexcept:
+    """Charge a script, and stop it if no steps are left. Now and then, let other threads run."""
+    cdef Bounds* bounds = bounds_of(lua)
+    charge(bounds, steps)
+    stop_if_over(lua, bounds)
+    if bounds.steps_left < bounds.next_breath:
+        bounds.next_breath = bounds.steps_left - BREATH_STEPS
+        PyEval_RestoreThread(PyEval_SaveThread())
 
 
 cdef inline size_t string_bytes(lua_State* lua, int place) noexcept:
@@ -105,11 +117,7 @@ cdef void sample_steps(lua_State* lua, void* record) noexcept:
     cdef long long steps = concat_steps(lua)
     if bounds.meters_comparisons:
         steps += comparison_steps(lua)
-    charge(bounds, SAMPLE_STEPS + min(SAMPLE_STEPS * steps, SAMPLE_CHARGE_MAX))
-    stop_if_over(lua, bounds)
-    if bounds.steps_left < bounds.next_breath:
-        bounds.next_breath = bounds.steps_left - BREATH_STEPS
-        PyEval_RestoreThread(PyEval_SaveThread())
+    charge_work(lua, SAMPLE_STEPS + min(SAMPLE_STEPS * steps, SAMPLE_CHARGE_MAX))
 
 
 cdef int spend(lua_State* lua) noexcept:
@@ -191,6 +199,7 @@ cdef int resuming(lua_State* lua) noexcept:
 
 
 cdef int make_meter(lua_State* lua) noexcept:
+    """Return `spend`, `priced`, `shifting` and `resuming`."""
     lua_pushcclosure(lua, spend, 0)
     lua_pushcclosure(lua, priced, 0)
     lua_pushcclosure(lua, shifting, 0)

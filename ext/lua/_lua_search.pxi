@@ -22,9 +22,6 @@ cdef extern from "lua_search.h":
 cdef extern from "string.h":
     void* memmem(const void* data, size_t size, const void* part, size_t part_size) noexcept
 
-cdef enum:
-    CAPACITY_MIN = 256  # spare bytes in the output buffer of `gsub`
-
 
 cdef const char* begin_search(lua_State* lua, lua_search* search) noexcept:
     """Read the first two arguments, the string and the pattern. Return the pattern."""
@@ -147,26 +144,8 @@ cdef int gmatch(lua_State* lua) noexcept:
     return 1
 
 
-cdef struct Made:  # the output buffer of `gsub`, which Lua frees
-    char* data
-    size_t used, capacity
-    int place  # its index on the stack
-
-
-cdef void put(lua_State* lua, Made* made, const char* data, size_t size) noexcept:
-    cdef char* larger
-    if made.capacity - made.used < size:
-        made.capacity = 2 * (made.used + size) + CAPACITY_MIN
-        larger = <char*> lua_newuserdata(lua, made.capacity)
-        memcpy(larger, made.data, made.used)
-        lua_replace(lua, made.place)
-        made.data = larger
-    memcpy(made.data + made.used, data, size)
-    made.used += size
-
-
 cdef void put_text(
-    lua_State* lua, Made* made, lua_search* search, const char* at, const char* end
+    lua_State* lua, Buffer* out, lua_search* search, const char* at, const char* end
 ) noexcept:
     """Append a replacement string, in which `%1` stands for a capture."""
     cdef size_t size, part_size, place = 0
@@ -178,27 +157,27 @@ cdef void put_text(
             if c"1" <= text[place] <= c"9":
                 push_part(lua, search, text[place] - c"1", at, end)
                 part = lua_tolstring(lua, -1, &part_size)
-                put(lua, made, part, part_size)
-                lua_settop(lua, made.place)
+                put(lua, out, part, part_size)
+                lua_settop(lua, out.place)
                 place += 1
                 continue
             if text[place] == c"0":
-                put(lua, made, at, end - at)
+                put(lua, out, at, end - at)
                 place += 1
                 continue
-        put(lua, made, text + place, 1)
+        put(lua, out, text + place, 1)
         place += 1
 
 
 cdef void put_found(
-    lua_State* lua, Made* made, lua_search* search, const char* at, const char* end
+    lua_State* lua, Buffer* out, lua_search* search, const char* at, const char* end
 ) noexcept:
     """Append the replacement for a match, or the match itself if a function or table gives none."""
     cdef int kind = lua_type(lua, 3), count
     cdef size_t size
     cdef const char* text
     if kind == LUA_TSTRING:
-        put_text(lua, made, search, at, end)
+        put_text(lua, out, search, at, end)
         return
     if kind == LUA_TTABLE:
         push_part(lua, search, 0, at, end)
@@ -210,12 +189,12 @@ cdef void put_found(
     kind = lua_type(lua, -1)
     if kind == LUA_TSTRING or kind == LUA_TNUMBER:
         text = lua_tolstring(lua, -1, &size)
-        put(lua, made, text, size)
+        put(lua, out, text, size)
     elif lua_toboolean(lua, -1):
         luaL_error(lua, b"invalid replacement value (a %s)", lua_typename(lua, kind))
     else:
-        put(lua, made, at, end - at)
-    lua_settop(lua, made.place)
+        put(lua, out, at, end - at)
+    lua_settop(lua, out.place)
 
 
 cdef int gsub(lua_State* lua) noexcept:
@@ -227,21 +206,21 @@ cdef int gsub(lua_State* lua) noexcept:
     cdef bint is_fixed = pattern[0] == c"^"
     cdef int kind = lua_type(lua, 3)
     cdef double most = luaL_optnumber(lua, 4, search.end - search.text + 1), count = 0
-    cdef Made made
+    cdef Buffer out
     if kind == LUA_TNUMBER:
         lua_tolstring(lua, 3, NULL)  # converts it in place
     elif kind != LUA_TSTRING and kind != LUA_TTABLE and kind != LUA_TFUNCTION:
         luaL_argerror(lua, 3, b"string/function/table expected")
     lua_settop(lua, 4)
-    made.place, made.used, made.capacity = 5, 0, search.end - search.text + CAPACITY_MIN
-    made.data = <char*> lua_newuserdata(lua, made.capacity)
+    out.place, out.used, out.capacity = 5, 0, search.end - search.text + CAPACITY_MIN
+    out.data = <char*> lua_newuserdata(lua, out.capacity)
     while count < most:
         end = search_at(&search, at, pattern + is_fixed)
         end_search(lua, &search)
         if end != NULL:
             count += 1
-            put(lua, &made, kept, at - kept)
-            put_found(lua, &made, &search, at, end)
+            put(lua, &out, kept, at - kept)
+            put_found(lua, &out, &search, at, end)
             kept = end
         if end != NULL and end > at:
             at = end
@@ -251,8 +230,8 @@ cdef int gsub(lua_State* lua) noexcept:
             break
         if is_fixed:
             break
-    put(lua, &made, kept, search.end - kept)
-    lua_pushlstring(lua, made.data, made.used)
+    put(lua, &out, kept, search.end - kept)
+    lua_pushlstring(lua, out.data, out.used)
     lua_pushnumber(lua, count)
     return 2
 

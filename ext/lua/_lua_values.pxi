@@ -3,9 +3,30 @@
 cdef enum:
     PLAIN = 0  # in place of a RESP version: convert plain Python values, not replies
     NESTING_MAX = 100  # depth of tables in a script's result
+    CODEC_DEPTH_MAX = 4000  # in JSON and MessagePack, whatever the settings; each level is a C call
 
 cdef double DIGITS_END = 1e17  # from there on `%.17g` shows an exponent
 cdef double INT64_END = 2.0**63
+
+
+cdef inline bint is_whole(double number) noexcept:
+    return floor(number) == number
+
+
+cdef double array_length(lua_State* lua, double* count) noexcept:
+    """Count the keys of the top table. Return the highest, or -1 unless all are from 1, 2, 3..."""
+    cdef double key, highest = 0
+    cdef bint is_array = True
+    lua_pushnil(lua)
+    while lua_next(lua, -2):
+        lua_settop(lua, -2)
+        count[0] += 1
+        key = lua_tonumber(lua, -1) if lua_type(lua, -1) == LUA_TNUMBER else 0
+        if key < 1 or not is_whole(key):
+            is_array = False
+        highest = max(highest, key)
+    return highest if is_array else -1
+
 
 # Values for Lua
 
@@ -40,8 +61,12 @@ cdef int push(lua_State* lua, object value, int protocol) except -1:
         lua_pushboolean(lua, value)
     elif kind is float and protocol == PLAIN:
         lua_pushnumber(lua, value)
+    elif kind is list:
+        push_list(lua, value, protocol)
+    elif kind is NativeFunction:
+        push_native(lua, value)
     elif callable(value):
-        (<LuaState> bounds_of(lua).state).functions.append(value)
+        (<LuaState> bounds_of(lua).state).functions[id(value)] = value
         lua_pushlightuserdata(lua, <void*> value)
         lua_pushcclosure(lua, call_function, 1)
     else:
@@ -61,17 +86,37 @@ cdef int push_text(lua_State* lua, str value) except -1:
     return 0
 
 
-cdef int push_table(lua_State* lua, object value, int protocol) except -1:
-    cdef int place = 0
+cdef int push_words(lua_State* lua, object words, Py_ssize_t start, Py_ssize_t end) except -1:
+    cdef Py_ssize_t place
+    lua_createtable(lua, <int> (end - start), 0)
+    for place in range(start, end):
+        push_text(lua, str(words[place]))
+        lua_rawseti(lua, -2, <int> (place - start) + 1)
+    return 0
+
+
+cdef int make_room(lua_State* lua) except -1:
     if not lua_checkstack(lua, 8):
         raise CommandError("the reply has too many lists in lists")
+    return 0
+
+
+cdef int push_list(lua_State* lua, list items, int protocol) except -1:
+    cdef int place = 0
+    make_room(lua)
+    lua_createtable(lua, <int> len(items), 0)
+    for item in items:
+        place += 1
+        push(lua, item, protocol)
+        lua_rawseti(lua, -2, place)
+    charge(bounds_of(lua), <long long> VALUE_STEPS * place)  # they were also encoded and parsed
+    return 0
+
+
+cdef int push_table(lua_State* lua, object value, int protocol) except -1:
+    make_room(lua)
     if isinstance(value, (list, tuple)):
-        lua_createtable(lua, <int> len(value), 0)
-        for item in value:
-            place += 1
-            push(lua, item, protocol)
-            lua_rawseti(lua, -2, place)
-            charge(bounds_of(lua), VALUE_STEPS)  # elements were also encoded and parsed
+        push_list(lua, list(value), protocol)
     elif protocol == PLAIN:
         push_items(lua, value.items(), protocol)
     else:
@@ -125,7 +170,7 @@ cdef object simple(lua_State* lua, int place):
         return data[:size]
     if kind == LUA_TNUMBER:
         number = lua_tonumber(lua, place)
-        if -INT64_END <= number < INT64_END and floor(number) == number:
+        if -INT64_END <= number < INT64_END and is_whole(number):
             return <long long> number
         return number
     return lua_toboolean(lua, place) != 0 if kind == LUA_TBOOLEAN else None
@@ -137,20 +182,24 @@ cdef list words_of(lua_State* lua, object journal):
     cdef size_t size
     cdef const char* data
     cdef double number
-    words = []
-    for place in range(1, lua_gettop(lua) + 1):
+    cdef char[INTEGER_CHARS_MAX] digits
+    cdef char* digits_end = &digits[0] + INTEGER_CHARS_MAX
+    cdef list words = [None] * lua_gettop(lua)
+    for place in range(1, len(words) + 1):
         kind = lua_type(lua, place)
         if kind == LUA_TSTRING:
             data = lua_tolstring(lua, place, &size)
-            words.append(name_text(data, size) if place == 1 else word_text(data, size))
+            word = name_text(data, size) if place == 1 else word_text(data, size)
         elif kind == LUA_TNUMBER:
             number = lua_tonumber(lua, place)
-            if -DIGITS_END < number < DIGITS_END and floor(number) == number:
-                words.append(str(<long long> number))
+            if -DIGITS_END < number < DIGITS_END and is_whole(number):
+                data = integer_text(<long long> number, digits_end)
+                word = word_text(data, digits_end - data)
             else:
-                words.append(journal.number_word(number))
+                word = journal.number_word(number)
         else:
             return None
+        words[place - 1] = word
     return words
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pyraft_fast._commands.data import data_commands, functions, scripts
+from pyraft_fast._commands.data import data_commands
+from pyraft_fast._commands.lua import functions, scripts
 from pyraft_fast.worker.worker import RespProtocol, Worker
 
 

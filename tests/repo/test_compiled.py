@@ -73,6 +73,8 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
     "tests/unit/commands/test_commands.py": ["test_values_past_the_bulk_limit_are_refused"],
     "tests/unit/commands/test_older_levels.py": ["test_script_ends_at_the_same_step"],
     "tests/unit/commands/test_patterns.py": ["test_a_search_that_would_not_end_is_ended"],
+    "tests/unit/commands/test_script_codecs.py": ["test_encoding_stops_at_the_limits_of_a_script"],
+    "tests/unit/commands/test_script_images.py": ["test_each_call_finds_its_library_as_it_was_"],
     "tests/unit/commands/test_script_limits.py": ["test_"],
     "tests/unit/commands/test_scripts.py": [
         "test_a_script_that_does_not_end_is_ended",

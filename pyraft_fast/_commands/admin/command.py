@@ -13,7 +13,7 @@ from typing import Any, Final
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.key_specs import key_specs, keys_and_flags
-from pyraft_fast._commands.data import script_run
+from pyraft_fast._commands.lua import script_run
 from pyraft_fast._commands.spec import SPECS, Commands, CommandSpec, Source, sub
 from pyraft_fast._commands.syntax import NO_KEYS, pieces
 from pyraft_fast._commands.words import Words, glob, option

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import find_string, overwrite, shown, size_for_write
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._commands.state import rules

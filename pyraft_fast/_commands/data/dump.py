@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator
 from io import BytesIO
 from typing import Any, Final
 
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.keys import type_name
 from pyraft_fast._commands.data.strings import shown
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._commands.state import codes

@@ -8,7 +8,7 @@ from fractions import Fraction
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.data import longdouble, trigonometry
+from pyraft_fast._commands.data import costs, longdouble, trigonometry
 from pyraft_fast._commands.data.geohash import (
     LATITUDE_MAX,
     LONGITUDE_MAX,
@@ -22,7 +22,6 @@ from pyraft_fast._commands.data.geohash import (
     ranges,
 )
 from pyraft_fast._commands.data.zsets import do_zadd, zset
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._commands.state.store import Context, Store

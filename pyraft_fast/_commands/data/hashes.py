@@ -9,10 +9,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast._commands.data import longdouble
+from pyraft_fast._commands.data import costs, longdouble
 from pyraft_fast._commands.data.picks import pick_key, pick_keys
 from pyraft_fast._commands.data.strings import is_string, shown
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import ITERATION, Commands

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.picks import pick_key
 from pyraft_fast._commands.data.strings import find_string
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.noop import no_keys
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import ALL_KEYS, ITERATION, LINEAR, Commands, not_in_groups, sub

@@ -11,7 +11,7 @@ from collections import deque
 from typing import Any, Final
 
 from pyraft_fast._commands import effects
-from pyraft_fast._commands.lua import costs
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.noop import missing, nothing
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first, of_last, of_moved

@@ -12,8 +12,8 @@ from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._commands import effects
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.picks import pick_places
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.noop import has_none, missing, nothing
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first

@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import is_string, shown
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._commands.state.store import Context, Store

@@ -9,9 +9,9 @@ import sys
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands import growth
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.stream_ids import read_any, read_end, read_id, read_start, shown_id
 from pyraft_fast._commands.data.streams import shown, stream
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state import rules

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import is_string
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.syntax import Keys

@@ -10,9 +10,9 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.zrange import do_zrange
 from pyraft_fast._commands.data.zsets import zset
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._commands.state.store import Context, Key

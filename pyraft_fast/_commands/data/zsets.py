@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.picks import pick_places
-from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.noop import has_none, missing
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_highest, of_lowest

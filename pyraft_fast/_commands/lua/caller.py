@@ -36,7 +36,3 @@ class ScriptCaller(Caller):
         if error is None and command.write and not self._may_write:
             return CommandError("Write commands are not allowed from read-only scripts.")
         return error
-
-
-WRITER: Final = ScriptCaller(may_write=True)
-READER: Final = ScriptCaller(may_write=False)

@@ -1,7 +1,7 @@
 """Runs scripts with the same outcome on every node, even when a limit stops them.
 
 Each run starts from an image of the interpreter's heap, taken after the script was compiled. So it
-depends on nothing that ran before, not even in its use of memory (`ext/lua/_lua_heap.pxi`).
+depends on nothing that ran before, not even in its use of memory. See sandbox.lua.
 """
 
 from __future__ import annotations
@@ -9,17 +9,15 @@ from __future__ import annotations
 import hashlib
 import logging
 import math
-import re
-import threading
 from decimal import Context, Decimal
 from functools import cache, partial
 from importlib import resources
 from typing import Any, Final
 
 from pyraft_fast._commands.lua import libraries
-from pyraft_fast._commands.lua.values import packed, unpacked
+from pyraft_fast._commands.lua.values import as_parsed
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.words import raw
+from pyraft_fast._commands.words import Words, raw
 from pyraft_fast._commands.words import text as word_of
 from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast._limits import (
@@ -29,7 +27,7 @@ from pyraft_fast._limits import (
     SCRIPT_TEXT_BYTES_MAX,
 )
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._native._lua import LuaState
+from pyraft_fast._native._lua import NATIVE, LuaState, standard_library
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 
 LOG_LINES_MAX: Final = 10  # for each run of a script
@@ -44,18 +42,19 @@ ERROR_STEPS: Final = 200  # for a command that fails
 FLAGS: Final = frozenset(
     {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 )
-# Read at the start, because a write must not need a file: by the time of the first script, the
-# process may be out of descriptors, or a deployment may have removed the installation.
-SOURCES: Final = {
-    name: resources.files("pyraft_fast._commands.lua").joinpath(f"{name}.lua").read_bytes()
-    for name in ("json", "level3", "level4", "msgpack", "sandbox")
-}
-# A heap is copied for each run, so it has cjson and cmsgpack only if the script could reach them.
-NEEDS_CODECS: Final = re.compile(r"cjson|cmsgpack|\b(?:_G|load|loadstring)\b")
-# Lua patterns for the end of plain text, the start of a number, and a number in errors. Redis
-# accepts +1, inf and NaN, and control characters in strings.
-JSON_PATTERNS: Final = [b'["\\%z]', b"[%d%-%+iInN]", b"[%d%-%+]"]
-NO_CODEC: Final = b"return {}, {}"
+
+
+def read_sources(package: str, *names: str) -> dict[str, bytes]:
+    """Read Lua files, which has to be done at the start.
+
+    A write must not need a file: by the time of the first script, the process may be out of
+    descriptors, or a deployment may have removed the installation.
+    """
+    folder = resources.files(package)
+    return {name: folder.joinpath(f"{name}.lua").read_bytes() for name in names}
+
+
+SOURCES: Final = read_sources("pyraft_fast._commands.lua", "globals", "json", "library", "sandbox")
 COMPILER: Final = b"return function(...) return true, string.dump(assert(loadstring(...))) end"
 
 
@@ -83,10 +82,12 @@ def _log(running: libraries.Random, level: Any, text: bytes) -> None:
 
 
 @cache
-def _bytecode(name: str) -> bytes:
-    """One of our sources, compiled elsewhere so that the parser's garbage is in no image."""
-    (dump,) = LuaState(SCRIPT_MEMORY_BYTES_MAX, 0, b"").load(COMPILER, b"=compiler", {})
-    return raw(dump(SOURCES[name], "=" + name)[1])
+def bytecode(name: str, source: bytes) -> bytes:
+    """Compile one of our sources elsewhere, so that the parser's garbage is in no heap."""
+    state = LuaState(SCRIPT_MEMORY_BYTES_MAX, 0, b"")
+    state.open_libraries()
+    (dump,) = state.load(COMPILER, b"=compiler")
+    return raw(dump(source, "=" + name)[1])
 
 
 def host_of(running: libraries.Random, too_long: bytes) -> dict[bytes, object]:
@@ -99,97 +100,99 @@ def host_of(running: libraries.Random, too_long: bytes) -> dict[bytes, object]:
             name.encode(): libraries.answering(helper) for name, helper in libraries.BIT.items()
         },
         b"struct": {name.encode(): helper for name, helper in libraries.STRUCT.items()},
-        b"double_bytes": libraries.double_bytes,
-        b"double_of": libraries.double_of,
         b"may_call": libraries.answering(partial(_may_call, running)),
         b"log": partial(_log, running),
-        b"is_isolated": True,
-        **{name.encode(): _bytecode(name) for name in ("level3", "level4", "json")},
-        b"json_patterns": JSON_PATTERNS,
-        b"msgpack": _bytecode("msgpack"),
         b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
         b"out_of_memory": OUT_OF_MEMORY.encode(),
         b"too_long": too_long,
-        b"version": b"7.4.0",
         b"flags": {flag.encode(): True for flag in sorted(FLAGS)},
-        b"version_number": 0x070400,
     }
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Interpreter:
-    """One Lua state with the sandbox in it."""
+    """One Lua state with the sandbox in it, and the images of recent scripts."""
 
     def __init__(self, memory_bytes_max: int) -> None:
         self._too_long = f"ERR the script was ended after {SCRIPT_STEPS_MAX} steps"
         # Lua's callbacks must not refer to `self`: the cycle would keep the state's memory alive.
         self._random = libraries.Random()
-        self._images: dict[str, bytes] = {}  # of compiled scripts
+        self._images: dict[str, bytes] = {}
         self._images_bytes = 0
-        self._sandboxes: list[bytes] = []  # images without and with the codecs
-        self._compile, self._run, self._run_library = self._open(
-            memory_bytes_max, SCRIPT_STEPS_MAX, self._too_long.encode()
-        )
+        self._open(memory_bytes_max, SCRIPT_STEPS_MAX, self._too_long.encode())
 
-    def _open(self, bytes_max: int, steps_max: int, too_long: bytes) -> Any:
-        """Create the state, load the sandbox, and return the sandbox's functions."""
+    def _open(self, bytes_max: int, steps_max: int, too_long: bytes) -> None:
+        """Create the state and load the sandbox."""
         self._state: Any = LuaState(bytes_max, steps_max, too_long, True, True)
-        host, blank = host_of(self._random, too_long), self._state.save()
-        for heap in ({**host, b"json": NO_CODEC, b"msgpack": NO_CODEC}, host):
-            self._state.restore(blank)  # so both put their functions in the same places
-            functions = self._state.load(_bytecode("sandbox"), b"=sandbox", heap)
-            self._sandboxes.append(self._state.save())
-        return functions
+        host = host_of(self._random, too_long)
+        host[b"lua"], host[b"native"] = standard_library(), NATIVE
+        parts: dict[bytes, Any] = {b"host": host}
+        for name, source in SOURCES.items():
+            parts[name.encode()] = bytecode(name, source)
+        functions: Any = self._state.load(parts[b"sandbox"], b"=sandbox", parts.get)
+        self._compile, self._open_script, self._open_library = functions
+        self._sandbox: bytes = self._state.save()
 
     def check(self, sha: str, text: str, is_library: bool = False) -> bytes:
-        """Compile a script and return its image. Raises CommandError if it is invalid."""
+        """Compile a script and return its image. Raises NoRoom, ReplyError or CommandError."""
         image = self._images.get(sha)
         if image is not None:
             return image
-        name, what = b"@user_script", "script (new function)"
-        if is_library:
-            name, what = b"@user_function", "function"
-        if text[:1] == "\x1b":
-            raise CommandError(f"Error compiling {what}: bytecode is not accepted")
-        self._state.restore(self._sandboxes[1 if NEEDS_CODECS.search(text) else 0])
-        ok, trouble = self._compile(sha, text, name)
-        if not ok:
-            if trouble == OUT_OF_MEMORY:
-                raise NoRoom
-            raise CommandError(f"Error compiling {what}: {trouble}")
-        image = bytes(self._state.save())
+        image = self._make_image(sha, text, is_library)
         self._images_bytes += len(image)
         while self._images and self._images_bytes > IMAGES_BYTES_MAX:
             self._images_bytes -= len(self._images.pop(next(iter(self._images))))
         self._images[sha] = image
         return image
 
+    def _make_image(self, sha: str, text: str, is_library: bool) -> bytes:
+        self._state.restore(self._sandbox)
+        try:
+            self._parse(sha, text, is_library)
+            open_chunk = self._open_library if is_library else self._open_script
+            ok, trouble = open_chunk()
+            if not ok:
+                raise self._failure(trouble)
+            return bytes(self._state.save_reachable())
+        finally:
+            self._state.clear()
+
+    def _parse(self, sha: str, text: str, is_library: bool) -> None:
+        name, what = b"@user_script", "script (new function)"
+        if is_library:
+            name, what = b"@user_function", "function"
+        if text[:1] == "\x1b":
+            raise CommandError(f"Error compiling {what}: bytecode is not accepted")
+        ok, trouble = self._compile(sha, text, name)
+        if trouble == OUT_OF_MEMORY:
+            raise NoRoom
+        if not ok:
+            raise CommandError(f"Error compiling {what}: {trouble}")
+
     def run(
         self,
         sha: str,
         text: str,
-        keys: list[str],
-        arguments: list[str],
+        words: Words,
+        key_count: int,
         journal: ReplyJournal,
         function: str | None = None,
     ) -> object:
         """Run a script and return its result. Raises NoRoom, ReplyError or CommandError."""
-        self._state.restore(self.check(sha, text, function is not None))
-        self._state.begin(journal, journal.level >= rules.METERED_COMPARISONS)
         self._random.journal = journal
-        try:
-            if function is None:
-                ok, reply = self._run(sha, keys, arguments)
-            else:
-                ok, reply = self._run_library(sha, function or None, keys, arguments)
-        finally:
-            self._state.clear()
-        if ok:
-            return reply
-        if reply == OUT_OF_MEMORY:
-            raise NoRoom
-        journal.is_runaway = reply == self._too_long
-        raise ReplyError(reply)
+        image = self.check(sha, text, function is not None)
+        result: tuple[bool, object] = self._state.run(image, journal, words, key_count, function)
+        ok, reply = result
+        if not ok:
+            raise self._failure(reply)
+        return reply
+
+    def _failure(self, message: Any) -> Exception:
+        """The exception for an error that has ended the running script."""
+        if message == OUT_OF_MEMORY:
+            return NoRoom()
+        self._random.journal.is_runaway = message == self._too_long
+        return ReplyError(message)
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -235,16 +238,13 @@ class ReplyJournal:
 
     def next(self, words: list[str] | None, protocol: int) -> object:
         """Return the reply to the script's next command, as a client would parse it."""
-        return unpacked(self._reply(words, protocol))
-
-    def _reply(self, words: list[str] | None, protocol: int) -> object:
         self.steps = 0
         try:
             if words is None:
                 raise CommandError(BAD_WORDS)
             if not words:
                 raise CommandError(NO_WORDS)
-            return packed(self.call(words), protocol)
+            return as_parsed(self.call(words), protocol)
         except RaftException as error:
             self.steps += ERROR_STEPS
             return ReplyError(error.wire())
@@ -252,45 +252,52 @@ class ReplyJournal:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class LuaEngine:
-    """Keeps one interpreter per thread, since a process may hold several nodes."""
+    """Lends each run an interpreter, since a process may have nodes in several threads."""
 
     def __init__(self) -> None:
-        self._own: Any = threading.local()
+        self._idle: set[Interpreter] = set()
 
-    def _interpreter(self) -> Interpreter:
-        kept: Interpreter | None = getattr(self._own, "interpreter", None)
-        if kept is None:
-            kept = self._own.interpreter = Interpreter(SCRIPT_MEMORY_BYTES_MAX)
-        return kept
+    def _create(self) -> Interpreter:
+        return Interpreter(SCRIPT_MEMORY_BYTES_MAX)
+
+    def _take(self) -> Interpreter:
+        try:
+            return self._idle.pop()
+        except KeyError:
+            return self._create()
 
     def _give_up(self) -> CommandError:
-        """Drop an interpreter that is out of memory, and return the script's error."""
-        self._own.interpreter = None
         most = SCRIPT_MEMORY_BYTES_MAX // MIB
         return CommandError(f"the script was ended: it takes more than {most} MiB")
 
     def check(self, sha: str, text: str) -> None:
         """Raise CommandError if a script does not compile."""
+        interpreter = self._take()
         try:
-            self._interpreter().check(sha, text)
+            interpreter.check(sha, text)
         except NoRoom:
             raise self._give_up() from None
+        finally:
+            self._idle.add(interpreter)
 
     def run(
         self,
         sha: str,
         text: str,
-        keys: list[str],
-        arguments: list[str],
+        words: Words,
+        key_count: int,
         journal: ReplyJournal,
         function: str | None = None,
     ) -> object:
         """Run a script and return its result. Raises ReplyError or CommandError.
 
-        If `function` is given, `text` is a library and that function is called. An empty name lists
-        the library's functions.
+        `words` is the whole command, as in `EVAL script 1 key argument`. If `function` is given,
+        `text` is a library and that function is called. An empty name lists its functions.
         """
+        interpreter = self._take()
         try:
-            return self._interpreter().run(sha, text, keys, arguments, journal, function)
+            return interpreter.run(sha, text, words, key_count, journal, function)
         except NoRoom:
             raise self._give_up() from None
+        finally:
+            self._idle.add(interpreter)

@@ -212,24 +212,6 @@ STRUCT: Final[dict[str, Callable[..., Any]]] = {
 }
 
 
-def double_bytes(value: float) -> bytes:
-    """Encode a float for msgpack: in four bytes if that is exact, otherwise in eight."""
-    value = float(value)
-    try:
-        short = struct.pack(">f", value)
-    except OverflowError:
-        return b"\xcb" + struct.pack(">d", value)
-    if struct.unpack(">f", short)[0] == value:
-        return b"\xca" + short
-    return b"\xcb" + struct.pack(">d", value)
-
-
-def double_of(data: bytes) -> float:
-    """Decode a float of four or eight bytes."""
-    found: float = struct.unpack(">f" if len(data) == 4 else ">d", data)[0]
-    return found
-
-
 class Random:
     """`math.random`: the `lrand48` generator, with the same seed on every node."""
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence, Sized
 from itertools import islice
 from typing import Any, Final
 
-from pyraft_fast._commands.lua.costs import string_bytes
+from pyraft_fast._commands.data.costs import string_bytes
 from pyraft_fast._commands.state.scans import HASHES, Scans
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import SortedSet, Stream

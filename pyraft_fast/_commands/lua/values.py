@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.protocol.replies import Status
 
+OK: Final = Status("OK")
 
-def packed(value: object, protocol: int) -> object:
-    """A handler's result in a compact form that later commands cannot change."""
+
+def as_parsed(value: object, protocol: int) -> object:
+    """A handler's result as a client would parse it. Later commands cannot change that."""
     kind = type(value)
-    if kind is str or kind is int or kind is Status or value is None:
+    if kind is str or kind is int or value is None:
         return value
-    return encode(value, protocol)
-
-
-def unpacked(reply: object) -> object:
-    """A packed reply as a client would parse it."""
-    if type(reply) is not bytes:
-        return reply
+    if value is True:
+        return OK
+    if kind is Status:
+        return value
     parser = ReplyParser()
-    parser.feed(reply)
+    parser.feed(encode(value, protocol))
     return parser.take()[0]

@@ -1,58 +1,37 @@
-"""Scripts at levels 1 to 4.
+"""Scripts at levels 1 to 6.
 
-They share an interpreter, which is fuller on one node than on another. A script that runs out of
-memory there starts over in a new one with four times the room, and the replies it has already
-received are replayed. Only this second run can fail for lack of memory.
+Up to level 4 they share an interpreter, which is fuller on one node than on another. A script that
+runs out of memory there starts over in a new one with four times the room, and the replies it has
+already received are replayed. Only this second run can fail for lack of memory.
 """
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
-from types import SimpleNamespace
 from typing import Any, Final
 
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.data.script_run import ScriptRow, ScriptRun
-from pyraft_fast._commands.lua.engine import (
-    JSON_PATTERNS,
-    SOURCES,
-    Interpreter,
-    LuaEngine,
-    NoRoom,
-    host_of,
-)
+from pyraft_fast._commands.lua.engine import Interpreter, LuaEngine, NoRoom
+from pyraft_fast._commands.lua.script_run import ScriptRow, ScriptRun
 from pyraft_fast._commands.spec import level_of
+from pyraft_fast._commands.state.rules import SMALL_IMAGES
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import option
+from pyraft_fast._commands.words import Words, option
 from pyraft_fast._legacy import rules
+from pyraft_fast._legacy.commands.lua.interpreters import SharedInterpreter, WholeHeapInterpreter
 from pyraft_fast._limits import SCRIPT_MEMORY_BYTES_MAX
-from pyraft_fast._native._lua import LuaState
 from pyraft_fast.errors import CommandError
 
 SHARED_BYTES_MAX: Final = SCRIPT_MEMORY_BYTES_MAX // 4
 COMPILED_MAX: Final = 1024  # scripts that a shared interpreter keeps
 
 
-class SharedInterpreter(Interpreter):
-    """Runs all scripts in one heap, so their images are empty."""
+class WholeHeapEngine(LuaEngine):
+    """The engine of levels 5 and 6."""
 
-    def __init__(self, memory_bytes_max: int, level: int) -> None:
-        self.level = level
-        super().__init__(memory_bytes_max)
-
-    def _open(self, bytes_max: int, steps_max: int, too_long: bytes) -> Any:
-        state = LuaState(bytes_max, steps_max, too_long, self.level >= rules.METERED_SCRIPTS, False)
-        self._state = SimpleNamespace(begin=state.begin, save=bytes, restore=bytes, clear=bytes)
-        self._sandboxes = [b"", b""]
-        host = host_of(self._random, too_long)
-        host |= {name.encode(): SOURCES[name] for name in SOURCES if name != "sandbox"}
-        host |= {b"is_isolated": False, b"json_patterns": [*JSON_PATTERNS[:2], JSON_PATTERNS[1]]}
-        if self.level < rules.NEWER_SCRIPTS:
-            host |= {b"level4": None, b"version": b"7.0.0", b"version_number": 0x070000}
-            host[b"json_patterns"] = [b'["\\%z\x01-\x1f]', b"[%d%-]", b"[%d%-]"]
-        if self.level < rules.METERED_SCRIPTS:
-            host[b"level3"] = None
-        return state.load(SOURCES["sandbox"], b"=sandbox", host)
+    def _create(self) -> Interpreter:
+        return WholeHeapInterpreter(SCRIPT_MEMORY_BYTES_MAX)
 
 
 class SharedEngine(LuaEngine):
@@ -61,6 +40,7 @@ class SharedEngine(LuaEngine):
     def __init__(self, level: int) -> None:
         super().__init__()
         self.level = level
+        self._own = threading.local()
 
     def _try(self, action: Callable[[Interpreter], object], second_level: int) -> object:
         shared = getattr(self._own, "interpreter", None)
@@ -80,14 +60,14 @@ class SharedEngine(LuaEngine):
         self._try(lambda interpreter: interpreter.check(sha, text), second_level=1)
 
     def run(
-        self, sha: str, text: str, keys: list[str], arguments: list[str], journal: Any,
+        self, sha: str, text: str, words: Words, key_count: int, journal: Any,
         function: str | None = None,
     ) -> object:  # fmt: skip
         """See `LuaEngine`."""
 
         def attempt(interpreter: Interpreter) -> object:
             journal.again = journal.had[::-1]
-            return interpreter.run(sha, text, keys, arguments, journal, function)
+            return interpreter.run(sha, text, words, key_count, journal, function)
 
         return self._try(attempt, self.level)
 
@@ -102,11 +82,12 @@ class OldRun(ScriptRun):
         self.had: list[tuple[object, int]] = []
         self.again: list[tuple[object, int]] = []  # still to be replayed, newest first
 
-    def _reply(self, words: list[str] | None, protocol: int) -> object:
+    def next(self, words: list[str] | None, protocol: int) -> object:
+        """See `ReplyJournal`."""
         if self.again:
             reply, self.steps = self.again.pop()
         else:
-            reply = super()._reply(words, protocol)
+            reply = super().next(words, protocol)
             self.had.append((reply, self.steps))
         return reply
 
@@ -144,6 +125,9 @@ class OldRun(ScriptRun):
         self.had, self.again = [], []
 
 
-OLD_ENGINES: Final[dict[int, LuaEngine]] = {
-    level: SharedEngine(level) for level in range(1, rules.ISOLATED_SCRIPTS)
-}
+def old_engines() -> dict[int, LuaEngine]:
+    """Create an engine for each level."""
+    engines: dict[int, LuaEngine] = {
+        level: SharedEngine(level) for level in range(1, rules.ISOLATED_SCRIPTS)
+    }
+    return engines | dict.fromkeys(range(rules.ISOLATED_SCRIPTS, SMALL_IMAGES), WholeHeapEngine())

@@ -17,9 +17,9 @@ from functools import cache
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.data.costs import COMMAND_STEPS_MAX
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.gate import WAIT
-from pyraft_fast._commands.lua.costs import COMMAND_STEPS_MAX
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.databases import database_at, inside
 from pyraft_fast._commands.state.watches import Watch, WatchEntry

@@ -8,6 +8,7 @@ import msgpack
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.gate import Gate
+from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.table import unknown_command
@@ -124,3 +125,9 @@ def reloaded(node: FakeNode) -> FakeNode:
         loaded = msgpack.unpackb(packed, unicode_errors="surrogateescape", strict_map_key=False)
         twin.store.load_item(*loaded)
     return twin
+
+
+def at_level(level: int) -> FakeNode:
+    node = FakeNode()
+    node.store.agree(Agreement(level))
+    return node

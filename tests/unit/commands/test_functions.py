@@ -91,7 +91,7 @@ AROUND: list[Command] = [
 ]  # fmt: skip
 
 
-@pytest.fixture(params=[2, 5])
+@pytest.fixture(params=[2, 5, 7])
 def ours(redis_client: Any, request) -> FakeNode:
     redis_client.flushall()
     redis_client.function_flush()

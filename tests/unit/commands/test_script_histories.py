@@ -12,10 +12,9 @@ import sys
 import pytest
 
 from pyraft_fast._commands.lua import engine
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from tests import ROOT
 from tests.unit.commands.engines import renew_engines
-from tests.unit.commands.fake_node import FakeNode, shown
+from tests.unit.commands.fake_node import at_level, shown
 
 SEEDS = range(60)
 NAMES = ["name", "street", "city", "zip", "country", "phone", "mail", "company", "title", "notes"]
@@ -61,8 +60,7 @@ def generated(seed: int, steps: list[str]) -> list[str]:
 
 def results(level: int, steps: list[str], history: int) -> list[str]:
     """Run all scripts in a new interpreter, in an order and with others that `history` decides."""
-    rng, node, found = random.Random(history), FakeNode(), {}
-    node.store.agree(node.store.agreement._replace(level=level))
+    rng, node, found = random.Random(history), at_level(level), {}
     with pytest.MonkeyPatch.context() as patch:
         renew_engines(patch)
         patch.setattr(engine, "IMAGES_BYTES_MAX", rng.choice([0, 1 << 20, 1 << 23]))
@@ -72,8 +70,8 @@ def results(level: int, steps: list[str], history: int) -> list[str]:
     return [found[seed] for seed in SEEDS]
 
 
-def digest(history: int) -> str:
-    found = results(LEVEL_MIN, PLAIN + WITH_OBJECTS, history)
+def digest(level: int, history: int) -> str:
+    found = results(level, PLAIN + WITH_OBJECTS, history)
     assert sum(text.startswith("-ERR") for text in found) < len(SEEDS) / 4
     return hashlib.sha256(repr(found).encode()).hexdigest()[:16]
 
@@ -84,17 +82,19 @@ def test_these_scripts_differ_in_a_shared_interpreter() -> None:
 
 
 @pytest.mark.long
-def test_scripts_do_the_same_after_any_history_in_any_process() -> None:
+@pytest.mark.parametrize(("level", "wanted"), [(5, "8b0541a4ba139828"), (7, "8f50cf49b19a570d")])
+def test_scripts_do_the_same_after_any_history_in_any_process(level: int, wanted: str) -> None:
     """If the digest changes, nodes of two releases would differ: that needs a new level."""
-    program = f"from {__name__} import digest; print(digest(0))"
+    program = f"from {__name__} import digest; print(digest({level}, 0))"
     environment = {**os.environ, "PYTHONHASHSEED": "7", "LUA_PATH": "?" * 500}
     other = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, env=environment)
-    assert {other.decode().strip(), digest(1), digest(2)} == {"8b0541a4ba139828"}
+    assert {other.decode().strip(), digest(level, 1), digest(level, 2)} == {wanted}
 
 
-def test_a_stopped_script_leaves_nothing_behind(node: FakeNode, monkeypatch) -> None:
+@pytest.mark.parametrize("level", [5, 7])
+def test_a_stopped_script_leaves_nothing_behind(level: int, monkeypatch) -> None:
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 100_000)
     renew_engines(monkeypatch)
-    node.store.agree(node.store.agreement._replace(level=LEVEL_MIN))
+    node = at_level(level)
     assert "ended after" in str(node.ask("eval", "while true do end", "0"))
     assert node.run("eval", "return cjson.encode(_G['cmsg' .. 'pack'].unpack('a'))", "0") == "97"

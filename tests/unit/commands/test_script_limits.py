@@ -47,7 +47,7 @@ def few_steps(monkeypatch) -> None:
     renew_engines(monkeypatch)
 
 
-@pytest.fixture(params=[3, 5])
+@pytest.fixture(params=[3, 5, 7])
 def node(request) -> FakeNode:
     made = FakeNode()
     made.store.agree(made.store.agreement._replace(level=request.param))
@@ -209,7 +209,9 @@ def test_a_script_cannot_learn_the_address_of_a_table(node: FakeNode, text: str)
 
 def test_comparing_long_strings_is_charged_from_level_6_on(node: FakeNode) -> None:
     setup = f"{SETUP} local same, other = s .. 'x', 'y' .. s"
+    level = max(node.store.level, 6)
+    node.store.agree(node.store.agreement._replace(level=5))
     free = rounds(node, "if s < same then end", setup)
-    node.store.agree(node.store.agreement._replace(level=6))
+    node.store.agree(node.store.agreement._replace(level=level))
     assert rounds(node, "if s < same then end", setup) < free / 5
     assert rounds(node, "if s < other then end", setup) > free / 2

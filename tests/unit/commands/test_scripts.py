@@ -12,14 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._commands.data import scripts
-from pyraft_fast._commands.lua import engine
+from pyraft_fast._commands.lua import engine, scripts
 from pyraft_fast._legacy.commands import scripts as old_scripts
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import CommandError, NoScript, ReplyError
 from tests.unit.commands.engines import renew_engines
-from tests.unit.commands.fake_node import FakeNode
+from tests.unit.commands.fake_node import FakeNode, at_level
 from tests.unit.commands.redis_versions import node_like
 
 LOCK = (
@@ -212,7 +211,7 @@ class Wire:
                 return data
 
 
-@pytest.fixture(params=[1, 5])
+@pytest.fixture(params=[1, 5, 7])
 def any_level(node: FakeNode, request) -> None:
     node.store.agree(node.store.agreement._replace(level=request.param))
 
@@ -238,6 +237,13 @@ def test_scripts_answer_as_those_of_redis(node: FakeNode, wire: Wire, level: int
     assert not differing, "\n".join(
         f"{script}\n   here  {mine!r}\n   redis {theirs!r}" for script, mine, theirs in differing
     )
+
+
+def test_scripts_answer_at_level_7_as_at_level_6() -> None:
+    old, new = at_level(6), at_level(7)
+    for script in SCRIPTS:
+        words = ["eval", script, "2", "k1", "k2", "v1", "v2"]
+        assert PLACE.sub(b"", encode(new.ask(*words))) == PLACE.sub(b"", encode(old.ask(*words)))
 
 
 @pytest.mark.long
@@ -484,7 +490,7 @@ string.format('%d', 'x')
 """.strip().splitlines()
 
 
-@pytest.mark.parametrize("level", [3, 5])
+@pytest.mark.parametrize("level", [3, 5, 7])
 @pytest.mark.parametrize("client", [2, 3])
 @pytest.mark.parametrize("inside", [2, 3])
 def test_values_convert_as_in_redis(node, wire: Wire, client: int, inside: int, level: int) -> None:
@@ -498,7 +504,7 @@ def test_values_convert_as_in_redis(node, wire: Wire, client: int, inside: int, 
     assert mine == theirs
 
 
-@pytest.mark.parametrize("level", [3, 5])
+@pytest.mark.parametrize("level", [3, 5, 7])
 def test_json_settings_end_with_the_script(node: FakeNode, level: int) -> None:
     node.store.agree(node.store.agreement._replace(level=level))
     script = "return cjson.encode(1.125)"

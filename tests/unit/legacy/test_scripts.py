@@ -7,15 +7,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.lua import engine
-from pyraft_fast._commands.state.agreement import Agreement
 from tests.unit.commands.engines import renew_engines
-from tests.unit.commands.fake_node import FakeNode, shown
-
-
-def at_level(level: int) -> FakeNode:
-    node = FakeNode()
-    node.store.agree(Agreement(level))
-    return node
+from tests.unit.commands.fake_node import at_level, shown
 
 
 def test_acl_check_does_not_know_newer_commands() -> None:

@@ -10,13 +10,14 @@ from typing import Any
 import pytest
 
 from pyraft_fast._limits import MIB
-from pyraft_fast._native._lua import LuaFunction, LuaState
+from pyraft_fast._native._lua import NATIVE, LuaFunction, LuaState
 from pyraft_fast.errors import CommandError, ReplyError
 from pyraft_fast.protocol.replies import Map, Status
 
 TOO_LONG = b"too long"
 RUN = b"""
-local host, call, set_protocol, bounded = ...
+local host, native = ...
+local call, set_protocol, bounded = native.call, native.set_protocol, native.bounded
 local function run(text, ...)
   local given = { ... }
   local made = assert(loadstring(text))
@@ -50,8 +51,10 @@ def made(
     reply: Any = None, memory: int = 16 * MIB, steps: int = 10_000_000, **host: Any
 ) -> tuple[LuaFunction, Journal]:
     state = LuaState(memory, steps, TOO_LONG)
+    state.open_libraries()
     state.begin(Journal(reply))
-    (run,) = state.load(RUN, b"=run", {name.encode(): value for name, value in host.items()})
+    named = {name.encode(): value for name, value in host.items()}
+    (run,) = state.load(RUN, b"=run", named, NATIVE)
     return run, state.journal
 
 

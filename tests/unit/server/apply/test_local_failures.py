@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.data import scripts
+from pyraft_fast._commands.lua import scripts
 from tests.e2e.cluster import ROOT
 from tests.unit.server.fake import eventually, running
 

@@ -16,8 +16,9 @@ from unittest.mock import patch
 import pytest
 
 from pyraft_fast import Machine, write
-from pyraft_fast._commands.data import scripts, strings
-from pyraft_fast._commands.data.script_run import ScriptRun
+from pyraft_fast._commands.data import strings
+from pyraft_fast._commands.lua import scripts
+from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.data.scripts import sha_of
+from pyraft_fast._commands.lua.scripts import sha_of
 from pyraft_fast._commands.state import repairs, rules
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 from pyraft_fast._commands.state.repairs import REPAIR, Declaration

@@ -11,11 +11,11 @@ from pyraft_fast._commands.acl.run_as import may_call
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data import pubsub
+from pyraft_fast._commands.data.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
 from pyraft_fast._commands.data.data_commands import MODULES
 from pyraft_fast._commands.gate import out_of_memory, signature_of
 from pyraft_fast._commands.growth import may_grow
-from pyraft_fast._commands.lua.caller import READER, UNKNOWN, WRITER, ScriptCaller
-from pyraft_fast._commands.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
+from pyraft_fast._commands.lua.caller import UNKNOWN, ScriptCaller
 from pyraft_fast._commands.lua.engine import ReplyJournal
 from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast._commands.spec import READ, CommandSpec, level_of
@@ -31,24 +31,29 @@ from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 
+_WRITER: Final = ScriptCaller(may_write=True)
+_READER: Final = ScriptCaller(may_write=False)
+
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class ScriptRun(ReplyJournal):
     """Runs the commands of one script, for `redis.call`."""
 
     def __init__(self, context: Context, may_write: bool, user: User | None) -> None:
-        super().__init__(context.store.level)
-        self._own = self._context = context  # SELECT changes `_node`
-        self._store = context.store
+        self._store = store = context.store
+        super().__init__(store.level)
+        self._own = self._context = context  # SELECT changes `_context`
         self._may_write = may_write
         self.is_logged = may_write  # its outcome is compared, and it can be suspended
         self.is_out_of_memory = False  # its node is full, and it has not written yet
         self._user = user  # None if unrestricted
         self._gate: Any = context.command_gate
-        self._caller: Any = WRITER if may_write else READER
+        self._caller: Any = _WRITER if may_write else _READER
         if user is not None:
-            self._caller = ScriptCaller(may_write, (self._store.databases.users, user, self.level))
-        self._has_subscribers: bool = self._store.changes.has_subscribers
+            self._caller = ScriptCaller(may_write, (store.databases.users, user, self.level))
+        self._has_subscribers = store.channels.has_event_subscribers  # the quicker test first
+        if self._has_subscribers:
+            self._has_subscribers = store.changes.has_subscribers
         router: Any = self._gate.router
         self._is_moving: bool = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] = {}  # by database
@@ -67,7 +72,7 @@ class ScriptRun(ReplyJournal):
         self._check_permission(row, words)
         if self._may_write:
             self._check_repeatable(row, words)
-        if self.is_out_of_memory and row.signature.write:
+        if self.is_out_of_memory and row.is_write:
             self._check_memory(row, words)
         return row
 
@@ -78,7 +83,9 @@ class ScriptRun(ReplyJournal):
             self.is_out_of_memory = False  # a later refusal would leave its work half done
 
     def _check_permission(self, row: ScriptRow, words: list[str]) -> None:
-        verdict = self._gate.admit(self._caller, row.signature, words)
+        # Without a user's rules, only a write can be denied.
+        caller = self._caller if row.is_write or self._user is not None else _WRITER
+        verdict = self._gate.admit(caller, row.signature, words)
         if verdict is not None:
             raise verdict
 
@@ -125,13 +132,13 @@ class ScriptRun(ReplyJournal):
             function = self._scan
         if self._has_subscribers:
             function = self._store.changes.with_events(row.spec, function)
-        if self._is_moving and row.signature.write:
+        if self._is_moving and row.is_write:
             function = functools.partial(self._gate.router.run_write, row.name, function)
         if self._context is not self._own and self._may_write:
             reply = run_apart(self._context, function, words)
         else:
             reply = function(self._context, words)
-        return reply.at_once if isinstance(reply, Wait) else reply
+        return reply.at_once if type(reply) is Wait else reply
 
     def may_call(self, words: list[str]) -> bool:
         """See `ReplyJournal`."""
@@ -213,6 +220,7 @@ class ScriptRow:
         self.function: Handler = spec.function
         # A script can store an error's text, so those of DBSIZE and RANDOMKEY must not change.
         self.signature: Any = signature_of(spec if spec.most else replace(spec, most=ANY))
+        self.is_write: bool = self.signature.write
         self.steps = GROUP_STEPS.get(spec.group, 0)
         self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
         self.pads, self.pages = spec.pads, spec.pages

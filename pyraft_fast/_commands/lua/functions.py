@@ -1,7 +1,7 @@
 """FUNCTION and FCALL: libraries of Lua functions, which run like scripts.
 
-A library is loaded afresh for each call. In Redis its variables persist between calls, but here a
-restarted node would lose them and diverge.
+Each call finds a library as it was just after loading. In Redis its variables persist between
+calls, but here a restarted node would lose them and diverge.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.data.scripts import run, sha_of
+from pyraft_fast._commands.lua.scripts import run, sha_of
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.libraries import Function, Libraries, Library
 from pyraft_fast._commands.state.store import Context

@@ -15,11 +15,12 @@ from typing import Final
 
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.data.script_run import ScriptRun
 from pyraft_fast._commands.gate import out_of_memory
 from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine
+from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.rules import SMALL_IMAGES
+from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import (
     Reply,
     Words,
@@ -29,7 +30,8 @@ from pyraft_fast._commands.words import (
     raw,
     subcommand_error,
 )
-from pyraft_fast._legacy.commands.scripts import OLD_ENGINES, OldRun
+from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
+from pyraft_fast._legacy.rules import ISOLATED_SCRIPTS
 from pyraft_fast._limits import SCRIPTS_BYTES_MAX
 from pyraft_fast.errors import (
     CommandError,
@@ -44,6 +46,7 @@ from pyraft_fast.protocol.replies import Status
 COMMANDS: Final = Commands("scripting")
 
 ENGINE: Final = LuaEngine()
+OLD_ENGINES: Final = old_engines()
 SHORT_CHARS_MAX: Final = 4096  # the SHA-1 of scripts up to this length is cached
 SHORT_MAX: Final = 256  # entries in that cache
 SHEBANG: Final = re.compile(r"#!([^ \n]*)([^\n]*)")
@@ -72,8 +75,8 @@ def _digest(script: str) -> str:
 _sha_of_short: Final = functools.lru_cache(SHORT_MAX)(_digest)
 
 
-def _engine(context: Context) -> LuaEngine:
-    return OLD_ENGINES.get(context.store.level, ENGINE)
+def _engine(level: int) -> LuaEngine:
+    return ENGINE if level >= SMALL_IMAGES else OLD_ENGINES[level]
 
 
 def _read_shebang(script: str) -> tuple[str, Collection[str]]:
@@ -123,35 +126,44 @@ def run(
         raise CommandError("Number of keys can't be greater than number of args")
     if count < 0:
         raise CommandError("Number of keys can't be negative")
-    keys = [str(words[at]) for at in range(3, 3 + count)]
-    arguments = [str(words[at]) for at in range(3 + count, len(words))]
-    engine, name = _engine(context), function or sha
-    caller = (ScriptRun if engine is ENGINE else OldRun)(context, may_write, user)
-    # A pipeline or transaction can put one endless script into a log entry thousands of times.
-    # Only the first runs. Read-only scripts take no part, since they may run on one node alone.
-    is_logged = caller.is_logged
-    scripts, index = context.store.scripts, context.store.databases.enter(0).version
-    if is_logged and scripts.is_runaway(name, index):
-        raise CommandError("the script was not run: it has just exceeded its step limit")
-    if is_logged:
-        subject = f"function {function} of {sha}" if function else f"script {sha}"
-        if refusal := context.store.databases.repairs.refusal(subject):
-            raise refusal
-        context.store.outcome.subject = subject
-    caller.is_out_of_memory = scripts.full_index == index and not allows_oom
+    store = context.store
+    if store.level >= ISOLATED_SCRIPTS:
+        caller = ScriptRun(context, may_write, user)
+    else:
+        caller = OldRun(context, may_write, user)
+    if caller.is_logged:
+        _begin_logged(store, sha, function)
+        caller.is_out_of_memory = not allows_oom and store.scripts.full_index == _index_of(store)
     try:
-        reply = engine.run(sha, text, keys, arguments, caller, function)
+        reply = _engine(store.level).run(sha, text, words, count, caller, function)
     except ReplyError as error:
         if caller.is_out_of_memory and error.code == OutOfMemory.code:
             raise out_of_memory() from None  # the class that Python callers catch
         raise
     finally:
         caller.end()
-        if is_logged and caller.is_runaway:
-            scripts.record_runaway(name, index)
+        if caller.is_logged and caller.is_runaway:
+            store.scripts.record_runaway(function or sha, _index_of(store))
     if isinstance(reply, RaftException):
         raise reply  # so that INFO counts it
     return reply
+
+
+def _index_of(store: Store) -> int:
+    """The index of the log entry that is being applied, which database 0 knows."""
+    return (store.databases.enter(0) if store.number else store).version
+
+
+def _begin_logged(store: Store, sha: str, function: str | None) -> None:
+    """Name a script that runs on every node in its entry's outcome, or raise if it must not run."""
+    # A pipeline or transaction can put one endless script into a log entry thousands of times.
+    # Only the first runs. Read-only scripts take no part, since they may run on one node alone.
+    if store.scripts.is_runaway(function or sha, _index_of(store)):
+        raise CommandError("the script was not run: it has just exceeded its step limit")
+    subject = f"function {function} of {sha}" if function else f"script {sha}"
+    if refusal := store.databases.repairs.refusal(subject):
+        raise refusal
+    store.outcome.subject = subject
 
 
 def _keep(context: Context, sha: str, script: str) -> None:
@@ -173,7 +185,7 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
     sha = sha_of(script)
     if sha not in context.store.scripts:
-        _engine(context).check(sha, _read_shebang(script)[0])
+        _engine(context.store.level).check(sha, _read_shebang(script)[0])
         _keep(context, sha, script)
     return _run(context, sha, script, words, user, may_write=True)
 
@@ -188,8 +200,11 @@ def do_eval_ro(context: Context, words: Words, user: User | None = None) -> obje
 
 
 def _found(context: Context, words: Words) -> tuple[str, str]:
-    sha = str(words[1]).lower()
+    sha = str(words[1])
     script = context.store.scripts.get(sha)
+    if script is None:
+        sha = sha.lower()
+        script = context.store.scripts.get(sha)
     if script is None:
         raise NoScript("No matching script. Please use EVAL.")
     return sha, script
@@ -200,7 +215,8 @@ def _found(context: Context, words: Words) -> tuple[str, str]:
     grows=growth.of_loaded, access="RW", runs_script=True,
 )  # fmt: skip
 def do_evalsha(context: Context, words: Words, user: User | None = None) -> object:
-    return _run(context, *_found(context, words), words, user, may_write=True)
+    sha, script = _found(context, words)
+    return _run(context, sha, script, words, user, may_write=True)
 
 
 @COMMANDS.read(
@@ -208,7 +224,8 @@ def do_evalsha(context: Context, words: Words, user: User | None = None) -> obje
     runs_script=True,
 )  # fmt: skip
 def do_evalsha_ro(context: Context, words: Words, user: User | None = None) -> object:
-    return _run(context, *_found(context, words), words, user, may_write=False)
+    sha, script = _found(context, words)
+    return _run(context, sha, script, words, user, may_write=False)
 
 
 SUBCOMMANDS: Final = (
@@ -229,7 +246,7 @@ def do_script(context: Context, words: Words) -> Reply:
     if name == "LOAD" and count == 3:
         script = str(words[2])
         sha = sha_of(script)
-        _engine(context).check(sha, _read_shebang(script)[0])
+        _engine(context.store.level).check(sha, _read_shebang(script)[0])
         _keep(context, sha, script)
         return sha
     if name == "EXISTS" and count >= 3:
