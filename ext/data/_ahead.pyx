@@ -27,6 +27,7 @@ cdef extern from "dict_ahead.h":
 cdef enum:
     WARM_MIN = 3  # fewer are not worth it
     FIELDS_MIN = 512  # smaller hashes fit in the cache anyway
+    LOWER_CASE = 32  # the bit of an ASCII letter
 
 
 cdef struct Sought:  # what the next commands will look up; all references are borrowed
@@ -99,7 +100,7 @@ cdef int find_fields(const Sought* sought, int done, bint replaced) except -1:
 
 cdef int seek(words, Sought* sought) except -1:
     """Note what a command will look for."""
-    cdef PyObject* key = text_of(words, 1)
+    cdef PyObject* key = text_of(words, 3 if is_for_scripts(words) else 1)
     if key == NULL:
         return 0
     hash(<object> key)
@@ -126,6 +127,17 @@ cdef bint is_for_hashes(words) noexcept:
     return name != NULL and PyUnicode_GET_LENGTH(<object> name) and (
         <int> PyUnicode_READ_CHAR(<object> name, 0) in (c"h", c"H")
     )
+
+
+cdef bint is_for_scripts(words) noexcept:
+    """Whether the name starts like EVAL or FCALL, whose keys follow a script and a count."""
+    cdef PyObject* name = text_of(words, 0)
+    cdef int first, second
+    if name == NULL or PyUnicode_GET_LENGTH(<object> name) < 2:
+        return False
+    first = <int> PyUnicode_READ_CHAR(<object> name, 0) | LOWER_CASE
+    second = <int> PyUnicode_READ_CHAR(<object> name, 1) | LOWER_CASE
+    return (first == c"e" and second == c"v") or (first == c"f" and second == c"c")
 
 
 cpdef Py_ssize_t warm_reads(data, Queue reads) except -1:
