@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.lua import scripts
+from pyraft_fast._commands.lua.engine import LuaEngine
 from tests.e2e.cluster import ROOT
 from tests.unit.server.fake import eventually, running
 
@@ -47,7 +47,7 @@ def test_a_node_stops_when_the_system_fails_a_built_in_write(
     def fail(*_: Any) -> None:
         raise error
 
-    monkeypatch.setattr(scripts.ENGINE, "run", fail)
+    monkeypatch.setattr(LuaEngine, "run", fail)
     with running(tmp_path) as node, node.client() as client:
         client.send(prefix + SCRIPT)
         eventually(lambda: node.failures)
