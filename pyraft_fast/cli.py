@@ -89,6 +89,7 @@ def _flag_file(argv: Sequence[str]) -> Iterator[str]:
 
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
+    gc.set_threshold(*GC_THRESHOLDS)  # before the imports, which create little garbage
     from pyraft_fast._config.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser, join_lists
     from pyraft_fast.raft import node_of, parse_default_args
 
@@ -121,7 +122,6 @@ def run_node(argv: Sequence[str]) -> int:
     node = node_of(args)
     gc.collect()
     gc.freeze()  # startup objects live forever, and commands create no cycles
-    gc.set_threshold(*GC_THRESHOLDS)
     try:
         return node.run()
     except StartError as error:

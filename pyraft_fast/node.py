@@ -74,8 +74,7 @@ def _arguments_of(
 
 def _add_zookeeper(settings: Settings, port: int) -> None:
     """Add the parts of the ZooKeeper program. Other nodes do not load them."""
-    from pyraft_fast._server.zookeeper.server import Server
-    from pyraft_fast._server.zookeeper.tree import Tree
+    from pyraft_fast._server.zookeeper.server import Server, Tree
 
     # Existing logs and snapshots of this program have the lock of leader tasks.
     settings.machines = [*settings.machines, Tree, TaskLock]

@@ -40,7 +40,7 @@ from pyraft_fast._deferred import DeferredNode
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._node.never_started import expect_start
 from pyraft_fast._server.process.log_output import file_handler, handler_for
-from pyraft_fast._server.sharding.siblings import is_launched
+from pyraft_fast._server.sharding.interface import is_launched
 from pyraft_fast._storage import names
 from pyraft_fast._storage.manifest import forget_log
 from pyraft_fast._version import VERSION

@@ -26,7 +26,6 @@ from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.exits import Exit, has_log_handler, print_error
 from pyraft_fast._server.process.first_data import keep_first_data
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
-from pyraft_fast._server.relay.shared_node import SharedNode
 from pyraft_fast._server.tasks.services import Services
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
@@ -35,6 +34,7 @@ from pyraft_fast.machines._machines import Machines
 from pyraft_fast.worker.worker import Worker
 
 if TYPE_CHECKING:
+    from pyraft_fast._server.relay.shared_node import SharedNode
     from pyraft_fast._server.web.server import Web
 
 T = TypeVar("T")
@@ -184,6 +184,8 @@ class Lifecycle(DataView):
         is_shared = (self.is_shared or self.settings.dedicated) and self.engine.uses_folder
         run = self._this_run = _Run()
         if is_shared:
+            from pyraft_fast._server.relay.shared_node import SharedNode  # optional
+
             run.sharing = SharedNode(
                 self, self._sender, self._serve, self._hand_over, run.has_started,
                 self._serve_forked,

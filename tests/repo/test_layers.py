@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests import ROOT
+from tests.e2e.cluster import free_port
 from tests.support.sources import PACKAGE, PYTHON, imports, nodes_of
 
 BASE = {"errors", "future", "read_level", "_compiled", "_limits", "_native", "_version"}
@@ -86,6 +87,29 @@ ORDERS = {
         "process"
     ),
 }
+
+# The optional parts, and the one module of each that the rest of a node may import. The command
+# line and its tools may import the others too.
+ENTRY_POINTS = {
+    "_server.relay": "_server.relay.shared_node",
+    "_server.sharding": "_server.sharding.interface",
+    "_server.web": "_server.web.server",
+    "_server.zookeeper": "_server.zookeeper.server",
+}
+# What a node loads only if its settings ask for it. Sharding is not among them: see its interface.
+ON_DEMAND = (
+    "pyraft_fast._server.relay", "pyraft_fast._server.web", "pyraft_fast._server.zookeeper",
+    "pyraft_fast._server.sharding.launcher", "pyraft_fast._tools", "pyraft_fast.client",
+    "pyraft_fast.testing", "aiohttp", "prometheus_client",
+)  # fmt: skip
+PLAIN_NODE = """
+import sys
+from pyraft_fast import Node
+
+with Node("1", sys.argv[1], folder=sys.argv[2]) as node:
+    node.request("SET", "key", "value")
+    print(*sys.modules)
+"""
 
 # The standard modules that the core may import. It must have no I/O, clock or randomness.
 CORE_STDLIB = {
@@ -202,6 +226,25 @@ def test_each_folder_imports_only_those_before_it(package: str) -> None:
         if target.startswith(f"{package}.") and rank(target) > rank(name_of(path))
     ]
     assert not wrong
+
+
+@pytest.mark.parametrize("part", ENTRY_POINTS)
+def test_the_core_imports_only_the_entry_point_of_an_optional_part(part: str) -> None:
+    imported = {
+        target
+        for path in PYTHON
+        if not name_of(path).startswith((part, "_tools", "cli"))
+        for target, _ in arrows(path)
+        if target.startswith(part)
+    }
+    assert imported == {ENTRY_POINTS[part]}
+
+
+def test_a_plain_node_loads_no_optional_part(tmp_path: Path) -> None:
+    words = [sys.executable, "-c", PLAIN_NODE, f"127.0.0.1:{free_port()}", str(tmp_path)]
+    loaded = subprocess.check_output(words, cwd=ROOT, text=True).split()
+    assert "pyraft_fast._server.apply.applier" in loaded
+    assert not [name for name in loaded if name.startswith(ON_DEMAND)]
 
 
 def test_a_shard_knows_neither_its_front_nor_sockets() -> None:

@@ -35,7 +35,7 @@ from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.bound_command import NOWHERE
 from pyraft_fast._server.dispatch.rounds import ReadMode
-from pyraft_fast._server.sharding.commands import COMMANDS as LINKS
+from pyraft_fast._server.sharding.interface import COMMANDS as LINKS
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim
 from pyraft_fast.read_level import parse_level

@@ -37,7 +37,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.startup_access import StartupAccess
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.sharding.trust import ProofState
+from pyraft_fast._server.sharding.interface import ProofState
 from pyraft_fast.errors import RaftException, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NO_REPLY

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
-from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY
+from pyraft_fast._server.sharding.interface import ENTRY as GROUPS_ENTRY
 
 REDACTED: Final = "(redacted)"
 ITEMS_SHOWN: Final = 10  # of a list among the arguments of a machine's command

@@ -30,8 +30,7 @@ from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, Bound
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.once import wrap_once
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.sharding.router import Router
-from pyraft_fast._server.sharding.slot_checks import slot_checked, slot_checked_entry
+from pyraft_fast._server.sharding.interface import Router, slot_checked, slot_checked_entry
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 

@@ -17,14 +17,17 @@ from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.shard.shard import Shard
-from pyraft_fast._server.sharding.agent import Agent
-from pyraft_fast._server.sharding.backups import group_logs
-from pyraft_fast._server.sharding.commands import GroupCommands
-from pyraft_fast._server.sharding.replica import Replica
-from pyraft_fast._server.sharding.router import ARRIVING
-from pyraft_fast._server.sharding.slots import NONE
-from pyraft_fast._server.sharding.state import FIRST, FROZEN
-from pyraft_fast._server.sharding.views import TopologyView
+from pyraft_fast._server.sharding.interface import (
+    ARRIVING,
+    FIRST,
+    FROZEN,
+    NONE,
+    Agent,
+    GroupCommands,
+    Replica,
+    TopologyView,
+    group_logs,
+)
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.future import Future
 

@@ -26,7 +26,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._server.process.startup import make_folder
-from pyraft_fast._server.sharding.backups import refuse_old_groups, refuse_part
+from pyraft_fast._server.sharding.interface import refuse_old_groups, refuse_part
 from pyraft_fast._storage import legacy, names, snapshot
 from pyraft_fast._storage.disk import OS_DISK, failed, failing, replace_file
 from pyraft_fast._storage.inputs import starts_as_text

@@ -22,6 +22,8 @@ from pyraft_fast._server.zookeeper.reaper import Reaper
 from pyraft_fast._server.zookeeper.tree import NoSession, Tree
 from pyraft_fast.errors import RaftException, StartError, Unavailable
 
+__all__ = ["Server", "Tree"]  # a node imports nothing else of this package
+
 logger = get_logger(__name__)
 
 BACKLOG_BYTES: Final = 256 * 1024 * 1024  # of changes; the largest request causes a tenth of that
