@@ -6,15 +6,19 @@ same source. Cython compiles the consensus process and the serving classes, usin
 .pxd files. mypyc compiles the Redis command handlers and the slot checks.
 """
 
+import gc
 import hashlib
 import os
 import re
+import shlex
 import shutil
+import subprocess
 import sys
 import sysconfig
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from glob import glob
 from importlib.metadata import version
 from multiprocessing import get_context, set_start_method
@@ -36,6 +40,7 @@ if BUILDS:
 
     # From Python 3.14 on, the processes that Cython starts would otherwise run this file anew.
     set_start_method("fork", force=True)
+    gc.set_threshold(200_000)  # Cython builds large trees, and keeps them to the end
 
 # A Python that was built elsewhere may name a compiler that this machine does not have.
 if not shutil.which((sysconfig.get_config_var("CC") or "cc").split()[0]):
@@ -49,14 +54,50 @@ JOBS = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count
 # The build cache. Checkouts can share it, as the wheel test does.
 OBJECTS = Path(os.environ.get("PYRAFT_FAST_OBJECTS", "build/objects"))
 UNUSED_SECONDS_MAX = 7 * 24 * 3600
-BUILD_DIR = "build/cython-trace" if TRACE else "build/cython"
 EXTENSIONS = sorted(Path("ext").glob("*/*.pyx"))
+FIRST_HEADER = "cold_paths.h"  # includes Python.h
+INCLUDES = ["-include", FIRST_HEADER, "-include", "old_glibc.h"]
 # Python's own flags ask for debug information: five times the size, a quarter more time to build.
-FLAGS = ["-g0", "-include", "ext/include/cold_paths.h", "-include", "ext/include/old_glibc.h"]
+FLAGS = ["-g0", "-Iext/include", *INCLUDES]
 # The code that sets up a module is long and runs once, so it is not worth optimizing.
 ONCE = "RUNS_ONCE"  # see cold_paths.h
 FLAGS += [f"-DCYTHON_SMALL_CODE={ONCE}"]
 TOP_LEVEL = re.compile(r"^char CPyDef_\w*__top_level__\(void\) \{", re.MULTILINE)  # mypyc's
+# The lines with which a Cython function releases its temporary values after an exception.
+CLEANUP = re.compile(r"(?m)^ *__pyx_L\d+_(?:except_)?error:;\n(?: *__Pyx_XDECREF\(.*\n)+")
+# Code that was Python mostly calls the interpreter, so these passes of GCC find nothing to improve.
+IDLE_PASSES = (
+    "dse", "gcse", "if-conversion2", "ipa-icf", "ipa-modref", "ipa-pure-const", "ipa-reference",
+    "ipa-sra", "move-loop-invariants", "optimize-strlen", "rerun-cse-after-loop", "schedule-insns2",
+    "store-merging", "tree-bit-ccp", "tree-dse", "tree-loop-optimize", "tree-pta", "tree-reassoc",
+    "tree-slsr", "tree-vectorize",
+)  # fmt: skip
+FEWER_PASSES = [f"-fno-{name}" for name in IDLE_PASSES]
+# Cython's own helper functions are compiled once, into this module, instead of into every module.
+CYTHON_HELPERS = "pyraft_fast._native._cython"
+# A module that has public functions overrides `binding` and `always_allow_keywords` in its first
+# line. The others get plain built-in functions, which are quicker to compile and to call.
+DIRECTIVES = {
+    "language_level": 3,
+    "linetrace": TRACE,
+    "binding": False,
+    "always_allow_keywords": False,
+    "autotestdict": False,
+    "emit_code_comments": TRACE,
+}
+EXT_DIRECTIVES = {
+    **DIRECTIVES,
+    "boundscheck": TRACE,
+    "wraparound": False,
+    "embedsignature": True,  # for stubtest
+    "embedsignature.format": "clinic",
+}
+TYPED_DIRECTIVES = {
+    **DIRECTIVES,
+    "annotation_typing": False,
+    "auto_pickle": False,
+    "nonecheck": True,
+}
 # Warnings take a tenth of the compile time, so they are enabled only with PYRAFT_FAST_TRACE.
 QUIET = (
     "all", "sign-compare", "free-nonheap-object", "mismatched-dealloc", "stringop-overflow",
@@ -73,7 +114,7 @@ HEADERS = sorted(glob("ext/*/*.h"))
 SHARED = sorted(HEADERS + glob("ext/*/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
 # Each of these modules has a .pxd file that declares its C types. Those in _native belong to `ext`.
 TYPED = [path[:-4] for path in SHARED if path.endswith(".pxd") and "_native" not in path]
-CONSENSUS = {"_consensus", "_ipc", "_raft", "_storage"}
+MYPYC_HEADERS = "build/pyraft_fast/_native"
 HANDLERS = [
     "pyraft_fast/_rdb/packed.py",
     "pyraft_fast/_rdb/reader.py",
@@ -113,7 +154,7 @@ HOT = {
     "driver", "follower", "log", "raft", "reads", "replication", "reply_budget", "window",
     "codecs", "_index", "runner", "engine", "script_run", "scripts", "store", "strings", "words",
     "_watch", "query", "transactions", "propose",
-    "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
+    "_cython", "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
 
 
@@ -122,45 +163,76 @@ def report(text: str) -> None:
     print(f"build: {time.monotonic() - BEGAN:3.0f} s  {text}", flush=True)
 
 
-def extension(name: str, source: str) -> Extension:
+@cache
+def is_recent_gcc() -> bool:
+    """Whether the C compiler is GCC 11 or later. Others reject some of `FEWER_PASSES`."""
+    compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC"))
+    words = [*compiler, "-Werror", *FEWER_PASSES, "-fsyntax-only", "-x", "c", os.devnull]
+    return subprocess.run(words, capture_output=True).returncode == 0
+
+
+def python_code_flags() -> list[str]:
+    """The additional compiler flags for C code that was translated from Python."""
+    return FEWER_PASSES if is_recent_gcc() else []
+
+
+def extension(name: str, sources: list[str], flags: list[str]) -> Extension:
     return Extension(
         name,
-        [source],
+        sources,
         include_dirs=sorted(glob("ext/*/")),
-        depends=SHARED,
-        extra_compile_args=[f"-O{LEVEL}", "-Wall", "-Wsign-compare", *FLAGS],
+        extra_compile_args=[f"-O{LEVEL}", "-Wall", "-Wsign-compare", *FLAGS, *flags],
         define_macros=[("CYTHON_TRACE", "1")] if TRACE else [],
     )
 
 
 def hot_path() -> list[Extension]:
     """Codecs, shared memory and sockets, in Cython; the classes of both processes, in Python."""
-    extensions = [extension(f"pyraft_fast._native.{path.stem}", str(path)) for path in EXTENSIONS]
-    for one in extensions:
-        one.extra_compile_args += SANITIZERS
-        one.extra_link_args += [*SANITIZERS, *OWN_UBSAN] if SANITIZERS else []
-    directives = {"boundscheck": TRACE, "wraparound": False}
-    made = translated(extensions, directives)
-    extensions = [extension(path.replace("/", "."), f"{path}.py") for path in TYPED]
-    directives = {"annotation_typing": False, "auto_pickle": False, "nonecheck": True}
-    # Nothing inspects the functions of the consensus process, so they can be plain built-in ones,
-    # which are quicker to compile and to call.
-    plain = [one for one in extensions if one.name.split(".")[1] in CONSENSUS]
-    made += translated(plain, {**directives, "binding": False})
-    return made + translated([one for one in extensions if one not in plain], directives)
+    native = [
+        extension(f"pyraft_fast._native.{path.stem}", [str(path)], SANITIZERS)
+        for path in EXTENSIONS
+    ]
+    if SANITIZERS:
+        for module in native:
+            module.extra_link_args += [*SANITIZERS, *OWN_UBSAN]
+    typed = [
+        extension(path.replace("/", "."), [f"{path}.py"], python_code_flags()) for path in TYPED
+    ]
+    helpers = extension(CYTHON_HELPERS, [], [])
+    return translated(native, EXT_DIRECTIVES) + translated([*typed, helpers], TYPED_DIRECTIVES)
 
 
-def translated(extensions: list[Extension], directives: dict[str, bool]) -> list[Extension]:
+def translated(extensions: list[Extension], directives: dict[str, Any]) -> list[Extension]:
     """Translate everything to C first. Compiling uses threads, and Cython is not thread-safe."""
-    directives = {"language_level": 3, "linetrace": TRACE, **directives}
-    return cythonize(
+    # Cython does not notice that directives have changed, so each set has a folder of its own.
+    folder = hashlib.sha256(repr(directives).encode()).hexdigest()[:8]
+    extensions = cythonize(
         extensions,
         compiler_directives=directives,
         include_path=[".", *sorted(glob("ext/*/"))],
-        build_dir=BUILD_DIR,
+        build_dir=f"build/cython/{folder}",
+        shared_utility_qualified_name=CYTHON_HELPERS,
+        shared_utility_features_disabled=["MemoryView"],
         nthreads=JOBS,
         quiet=True,
     )
+    for module in extensions:
+        # Set only now, or Cython would list them in the C file, and a new one would miss the cache.
+        module.depends = SHARED
+        shorten_cleanup(Path(module.sources[0]))
+    return extensions
+
+
+def shorten_cleanup(path: Path) -> None:
+    """Make error paths release values with a call, which compiles faster than the inline code."""
+
+    def with_calls(lines: re.Match[str]) -> str:
+        return lines[0].replace("__Pyx_XDECREF(", "Py_DecRef((PyObject *)")
+
+    code = path.read_text(encoding="utf-8")
+    shorter = CLEANUP.sub(with_calls, code)
+    if shorter != code:
+        path.write_text(shorter, encoding="utf-8")
 
 
 def compiled(name: str, sources: list[str]) -> list[Extension]:
@@ -171,8 +243,8 @@ def compiled(name: str, sources: list[str]) -> list[Extension]:
         multi_file=True,  # half the time of one large file, and they are compiled side by side
     )
     for made in extensions:
-        made.extra_compile_args = [*made.extra_compile_args, *FLAGS]
-        made.include_dirs.append("build/pyraft_fast/_native")  # the group's headers
+        made.extra_compile_args = [*made.extra_compile_args, *FLAGS, *python_code_flags()]
+        made.include_dirs.append(MYPYC_HEADERS)
         for path in map(Path, made.sources):
             path.write_text(TOP_LEVEL.sub(rf"{ONCE} \g<0>", path.read_text()))
     return extensions
@@ -225,6 +297,39 @@ class Progress:
                 report(f"{10 * tenths} % compiled")
 
 
+class PrecompiledHeaders:
+    """Parses `FIRST_HEADER` once for each set of flags, instead of once for each file.
+
+    GCC 12 accepts a header that was precompiled with other optimization flags, and then crashes.
+    """
+
+    def __init__(self, compiler: Any, folder: str) -> None:
+        self._compiler = compiler
+        self._folder = folder
+        self._folders: dict[tuple[str, ...], str] = {}
+        self._lock = Lock()
+
+    def flags_for(self, options: dict[str, Any]) -> list[str]:
+        """The flags with which a call of `compile` with these options finds its header."""
+        if not is_recent_gcc():
+            return []
+        macros = [f"-D{name}={value}" for name, value in options["macros"]]
+        folders = [f"-I{folder}" for folder in self._compiler.include_dirs]
+        words = (*self._compiler.compiler_so, *macros, *folders, *options["extra_postargs"])
+        with self._lock:
+            if words not in self._folders:
+                self._folders[words] = self._precompile(words)
+        return ["-iquote", self._folders[words]]
+
+    def _precompile(self, words: tuple[str, ...]) -> str:
+        folder = f"{self._folder}/headers/{len(self._folders)}"
+        os.makedirs(folder, exist_ok=True)
+        words = tuple(word for word in words if word not in INCLUDES)
+        output = f"{folder}/{FIRST_HEADER}.gch"
+        subprocess.run([*words, f"ext/include/{FIRST_HEADER}", "-o", output], check=True)
+        return folder
+
+
 class BuildSideBySide(build_ext):
     """Compiles the C files of all extensions in parallel, largest first.
 
@@ -260,6 +365,7 @@ class BuildSideBySide(build_ext):
         self.compiler.linker_so = [flag for flag in linker if not flag.startswith("-Wl,-rpath,")]
         pool = ThreadPoolExecutor(JOBS)
         compile_some = self.compiler.compile
+        headers = PrecompiledHeaders(self.compiler, self.build_temp)
         progress = Progress({source for made in self.extensions for source in made.sources})
 
         def compile_one(source: str, **options: Any) -> str:
@@ -269,9 +375,10 @@ class BuildSideBySide(build_ext):
                 options["extra_postargs"] = ["-O2" if flag == "-O1" else flag for flag in given]
             flags = self.compiler.compiler_so, options["macros"], options["extra_postargs"]
             key = hashlib.sha256(repr((sys.version, version("mypy"), flags)).encode())
-            # Each mypyc module depends on the headers of all the others.
-            beside = glob(f"{os.path.dirname(source)}/**/*.h", recursive=True)
-            for path in (source, *HEADERS, *sorted(beside)):
+            inputs = [source, *HEADERS]
+            if MYPYC_HEADERS in options["include_dirs"]:  # they describe all of mypyc's modules
+                inputs += sorted(glob(f"{MYPYC_HEADERS}/*.h"))
+            for path in inputs:
                 key.update(Path(path).read_bytes())
             kept = OBJECTS / key.hexdigest()
             if kept.exists():
@@ -279,6 +386,7 @@ class BuildSideBySide(build_ext):
                 os.makedirs(os.path.dirname(made), exist_ok=True)
                 shutil.copyfile(kept, made)
             else:
+                options["extra_preargs"] = headers.flags_for(options)
                 (made,) = compile_some([source], **options)
                 shutil.copyfile(made, f"{kept}.{os.getpid()}")
                 os.replace(f"{kept}.{os.getpid()}", kept)

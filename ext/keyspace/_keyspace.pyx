@@ -1,4 +1,4 @@
-# cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
+# cython: language_level=3, auto_pickle=False, autotestdict=False, always_allow_keywords=True
 """The keyspace that tracks what handlers touch, and 64-bit digests of their changes.
 
 A `Keyspace` is the dict that handlers see. Its `KeyTracker` has three modes:

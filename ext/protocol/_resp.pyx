@@ -1,4 +1,5 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
+# cython: binding=True, always_allow_keywords=True
 """RESP, the Redis protocol: parses commands and replies, and encodes values.
 
 Feed a parser bytes, then take its results. An empty list means that more input is needed. Parsers

@@ -25,7 +25,7 @@ import pytest
 import tests
 from tests import ROOT
 from tests.support.samples import IS_LONG
-from tests.support.sources import nodes_of
+from tests.support.sources import PACKAGE, PYTHON, nodes_of
 
 SUFFIX: Final = sysconfig.get_config_var("EXT_SUFFIX")  # other Pythons may have built here too
 SOURCES: Final = sorted(tests.BY_MYPYC)
@@ -183,6 +183,36 @@ def test_cython_modules_have_no_chain_of_is() -> None:
     for path, node in nodes_of([path.with_suffix(".py") for path in TYPED]):
         if isinstance(node, ast.Compare) and node.ops[1:]:
             assert not any(isinstance(op, ast.Is) for op in node.ops), f"{path}:{node.lineno}"
+
+
+def lone_arguments() -> set[tuple[str, str]]:
+    """The compiled functions that take one required argument, each with that argument's name."""
+    paths = [*(path.with_suffix(".py") for path in TYPED), *PACKAGE.glob("_native/*.pyi")]
+    pairs = set()
+    for _, node in nodes_of(paths):
+        if isinstance(node, ast.FunctionDef) and not node.args.defaults:
+            arguments = [argument.arg for argument in node.args.args if argument.arg != "self"]
+            if len(arguments) == 1 and not node.args.kwonlyargs:
+                pairs.add((node.name, arguments[0]))
+    return pairs
+
+
+def test_no_compiled_function_gets_its_only_argument_by_name() -> None:
+    """Without `always_allow_keywords`, that is a TypeError, but only when it is compiled."""
+    pairs = lone_arguments()
+    assert ("data_received", "data") in pairs
+    wrong = []
+    for path, node in nodes_of(PYTHON):
+        if not isinstance(node, ast.Call) or len(node.keywords) != 1:
+            continue
+        called = ast.unparse(node.func)
+        if called == "partial":
+            called = ast.unparse(node.args[0])
+        elif node.args:
+            continue
+        if (called.rpartition(".")[2], node.keywords[0].arg) in pairs:
+            wrong.append(f"{path}:{node.lineno}")
+    assert not wrong
 
 
 def test_mypyc_reads_what_compiled_modules_import() -> None:

@@ -1,4 +1,3 @@
-# cython: binding=False
 """Logs the line of a machine's read that takes long, and interrupts it at `--read-timeout`.
 
 Reads only count themselves, and look at no clock. A thread samples that count, so it acts up to

@@ -1,4 +1,3 @@
-# cython: binding=False
 """Runs a machine's write on one node, and stores its result on every node.
 
 A result is `[kind, answer, deltas]`. Each delta is `[title, changes, deadlines, removed]` for one

@@ -1,4 +1,3 @@
-# cython: binding=False
 """Runs a machine's command.
 
 It parses the arguments, calls the method, encodes the answer, and only then stores the changes. An

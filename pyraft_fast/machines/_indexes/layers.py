@@ -1,4 +1,3 @@
-# cython: binding=False
 """Sorted entries that differ from others in a few items, without changing those.
 
 A write on the stage sees three levels: the stored entries, a layer with the changes in flight, and

@@ -1,4 +1,3 @@
-# cython: binding=False
 """The index entries of the running command's own changes to one table.
 
 A query brings its index up to date with the items that have changed since the last query. The table

@@ -1,4 +1,3 @@
-# cython: binding=False
 """One query of an index: its range, and the entries in it as the running command sees them."""
 
 from __future__ import annotations

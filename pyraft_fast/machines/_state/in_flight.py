@@ -1,4 +1,3 @@
-# cython: binding=False
 """The changes that the stage has computed and the node has not applied yet."""
 
 from __future__ import annotations

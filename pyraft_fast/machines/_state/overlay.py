@@ -1,4 +1,3 @@
-# cython: binding=False
 """A store as it will be once the entries in flight are applied. Only writes on the stage see it."""
 
 from __future__ import annotations

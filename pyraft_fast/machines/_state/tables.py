@@ -1,4 +1,4 @@
-# cython: binding=False
+# cython: always_allow_keywords=True
 """A machine's fields and dicts, as its commands see them."""
 
 from __future__ import annotations

@@ -1,4 +1,3 @@
-# cython: binding=False
 """The transaction of a running command, and its views of the stores that hold a machine's state.
 
 Each item of a dict has its own key, so a change costs only as much as the item, and digests cover

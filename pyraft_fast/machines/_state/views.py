@@ -1,4 +1,3 @@
-# cython: binding=False
 """Lookup structures that each node derives from a table for itself.
 
 A view is not replicated and not in snapshots. After a start or a migration the node builds it

@@ -1,4 +1,3 @@
-# cython: binding=False
 """Runs a record's `__post_init__` at each load, without letting it change a stored field.
 
 Attributes that are not fields are not stored, so the hook must derive them again. It works on

@@ -1,4 +1,3 @@
-# cython: binding=False
 """The rules of one pass of a codec. The state, arguments and answers differ only in these."""
 
 from __future__ import annotations

@@ -1,4 +1,3 @@
-# cython: binding=False
 """How values of one type are read from a command's words, stored and answered.
 
 Strings, numbers and bytes are stored as they are, everything else as msgpack. So commands and

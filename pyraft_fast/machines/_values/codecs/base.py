@@ -1,4 +1,4 @@
-# cython: binding=False, wraparound=False
+# cython: wraparound=False
 """What all codecs share."""
 
 from __future__ import annotations

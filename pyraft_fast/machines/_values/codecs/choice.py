@@ -1,4 +1,4 @@
-# cython: binding=False, wraparound=False
+# cython: wraparound=False
 """The codec of unions whose alternatives can be told apart by their data."""
 
 from __future__ import annotations

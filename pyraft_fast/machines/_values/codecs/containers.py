@@ -1,4 +1,4 @@
-# cython: binding=False, wraparound=False
+# cython: wraparound=False
 """The codecs of lists, sets, tuples and dicts."""
 
 from __future__ import annotations

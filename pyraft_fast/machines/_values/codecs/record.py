@@ -1,4 +1,4 @@
-# cython: binding=False, wraparound=False
+# cython: wraparound=False
 """The codec of classes with named fields."""
 
 from __future__ import annotations

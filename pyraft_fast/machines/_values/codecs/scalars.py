@@ -1,4 +1,4 @@
-# cython: binding=False, wraparound=False
+# cython: wraparound=False
 """The codecs of types without parts, and of Any."""
 
 from __future__ import annotations
