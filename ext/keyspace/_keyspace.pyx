@@ -24,6 +24,7 @@ changes data. To all other code a `Keyspace` is a dict, and packed values are in
 
 from collections import deque
 from collections.abc import ItemsView, KeysView, ValuesView
+from itertools import islice
 
 from pyraft_fast._native import _entry
 from pyraft_fast._native._ranks import Ranks

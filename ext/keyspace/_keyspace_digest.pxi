@@ -91,7 +91,7 @@ BLOCKS = FORM_BLOCKS
 
 cdef dict _forms = {}
 cdef object _deque_iter = deque.__iter__
-cdef object _deque_get = deque.__getitem__
+cdef object _deque_reversed = deque.__reversed__
 cdef object _set_iter = set.__iter__
 cdef object _frozenset_iter = frozenset.__iter__
 
@@ -162,18 +162,18 @@ cdef u64 run(object items, int level) except? 0:
     """A deque: only its ends are quick to reach."""
     cdef Py_ssize_t size = len(items)
     cdef u64 state = mixed(FORM_RUN, <u64>size)
-    cdef Py_ssize_t at, ends
+    cdef list last
     if level >= LEVELS:
         return state
     if size <= limit_at(level):
         for item in _deque_iter(items):
             state = mixed(state, walk(item, level + 1))
         return state
-    ends = ENDS[level]
-    for at in range(ends):
-        state = mixed(state, walk(_deque_get(items, at), level + 1))
-    for at in range(size - ends, size):
-        state = mixed(state, walk(_deque_get(items, at), level + 1))
+    for item in islice(_deque_iter(items), ENDS[level]):
+        state = mixed(state, walk(item, level + 1))
+    last = list(islice(_deque_reversed(items), ENDS[level]))
+    for item in reversed(last):
+        state = mixed(state, walk(item, level + 1))
     return state
 
 

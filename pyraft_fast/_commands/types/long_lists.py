@@ -21,6 +21,7 @@ from pyraft_fast._commands.types.sets import in_order
 from pyraft_fast._native._elements import (
     LONG_END_MAX,
     Middle,
+    between,
     long_appendleft,
     long_length,
     long_pop,
@@ -277,7 +278,7 @@ class LongList(RedisList):
     def between(self, start: int, stop: int) -> list[Any]:
         """Return `self[start:stop]`. Both are from 0 to the length."""
         before, inner = len(self.middle.front), self.middle.inner
-        found = list(islice(self.middle.front, start, max(start, stop)))
+        found = between(self.middle.front, start, stop)
         left = min(stop, inner) - max(start, before)  # elements to take from blocks
         if left > 0:
             number, place = self._locate(max(start, before))
@@ -289,7 +290,7 @@ class LongList(RedisList):
                 if left <= 0:
                     break
         if stop > inner:
-            found += islice(_iter(self), max(0, start - inner), max(0, stop - inner))
+            found += between(self, start - inner, stop - inner)  # it sees only the tail
         return found
 
     def __setitem__(self, index: Any, value: Any) -> None:
