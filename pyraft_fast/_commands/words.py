@@ -26,7 +26,6 @@ INTEGER_CHARS_SURE: Final = 18  # this many digits always fit into 64 bits
 FLOAT_CHARS_MAX: Final = 5 * 1024
 SMALL_MAX: Final = 1023  # most counters and indexes are small, so their strings are shared
 SMALL: Final = tuple(map(str, range(SMALL_MAX + 1)))
-_BY_DIGITS: Final = {"-1": -1, **{digits: value for value, digits in enumerate(SMALL)}}
 
 NOVALUES: Final = "NOVALUES"
 _SCAN_COUNT: Final = 10
@@ -79,6 +78,23 @@ def is_int64(value: int) -> bool:
     return -SURE < value < SURE or INT64_MIN <= value <= INT64_MAX
 
 
+def _natural(word: str) -> int:
+    """The value of up to 18 digits without a leading zero, or -1 for any other word.
+
+    Compiled, this loop is several times as fast as `int`.
+    """
+    length = len(word)
+    if not 0 < length <= INTEGER_CHARS_SURE or (length > 1 and ord(word[0]) == ord("0")):
+        return -1
+    value = 0
+    for at in range(length):
+        digit = ord(word[at]) - ord("0")
+        if not 0 <= digit <= 9:
+            return -1
+        value = value * 10 + digit
+    return value
+
+
 def integer(word: object, error: str = NOT_INTEGER) -> int:
     """Read a 64 bit integer the way Redis does: digits only, no leading zero, no blanks or plus.
 
@@ -89,9 +105,11 @@ def integer(word: object, error: str = NOT_INTEGER) -> int:
     else:
         if type(word) is not str or len(word) > INTEGER_CHARS_MAX:
             raise CommandError(error)
-        known = _BY_DIGITS.get(word) if len(word) < 5 else None
-        if known is not None:
-            return known
+        value = _natural(word)
+        if value >= 0:
+            return value
+        if word == "-1":  # the end of most ranges
+            return -1
         try:
             value = int(word)
         except ValueError:
