@@ -391,6 +391,12 @@ cdef int extend_bulk(bytearray target, const char* data, Py_ssize_t size) except
     return 0
 
 
+cdef int extend_encoded(bytearray target, bytearray data) except -1:
+    if data is None or data is target:  # growing the target would move the bytes
+        raise ValueError("an encoded reply needs bytes of its own")
+    return extend(target, PyByteArray_AS_STRING(data), PyByteArray_GET_SIZE(data))
+
+
 cdef inline bint is_direct(Py_ssize_t size) noexcept:
     return size <= REPLY_BYTES_MAX - OUT_FEW
 
@@ -404,6 +410,25 @@ cpdef bytes drain(bytearray out):
     )
     PyByteArray_Resize(out, 0)
     return taken
+
+
+@cython.final
+@cython.no_gc
+@cython.freelist(16)
+cdef class EncodedReply:
+    """A reply that `encode_into` copies as it is."""
+
+    def __init__(self):
+        raise TypeError("an EncodedReply comes from encoded_reply()")
+
+
+cpdef EncodedReply encoded_reply(bytearray data):
+    """Wrap the bytes of a whole reply, without copying them."""
+    if data is None:
+        raise TypeError("an encoded reply is a bytearray")
+    cdef EncodedReply reply = EncodedReply.__new__(EncodedReply)
+    reply.data = data
+    return reply
 
 
 cpdef begin_array(bytearray out, Py_ssize_t count):
@@ -441,6 +466,9 @@ cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
             return
     elif type(value) is bytes and is_direct(PyBytes_GET_SIZE(value)):
         extend_bulk(out, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
+        return
+    elif type(value) is EncodedReply:
+        extend_encoded(out, (<EncodedReply> value).data)
         return
     start(&buffer, few, proto, REPLY_BYTES_MAX, NULL if source is None else <PyObject*> source)
     try:

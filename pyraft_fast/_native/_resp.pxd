@@ -60,6 +60,12 @@ cdef class Parser(_Inbox):
     cdef int read_bulks(self) except -2
 
 
+@cython.final
+cdef class EncodedReply:
+    cdef bytearray data
+
+
+cpdef EncodedReply encoded_reply(bytearray data)
 cpdef bytes drain(bytearray out)
 cpdef begin_array(bytearray out, Py_ssize_t count)
 cpdef encode_into(bytearray out, object value, int proto=*, object source=*)

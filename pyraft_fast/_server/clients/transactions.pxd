@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._native._resp cimport begin_array, encode_into
+from pyraft_fast._native._resp cimport begin_array, encode_into, encoded_reply
 from pyraft_fast._server.clients.connection cimport Connection
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.reply_budget cimport ReplyBudget

@@ -25,7 +25,7 @@ from pyraft_fast._commands.state.databases import database_at, inside
 from pyraft_fast._commands.state.watches import Watch, WatchEntry
 from pyraft_fast._commands.words import arity_error, subcommand_error
 from pyraft_fast._limits import BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, MIB, TRANSACTION_STEPS_MAX
-from pyraft_fast._native._resp import begin_array, encode_into
+from pyraft_fast._native._resp import begin_array, encode_into, encoded_reply
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_memory import WORD_BYTES
 from pyraft_fast._server.clients.connection import Connection
@@ -48,7 +48,7 @@ from pyraft_fast.errors import (
 from pyraft_fast.protocol.replies import Status
 
 SELECT: Final = "select"
-QUEUED: Final = Status("QUEUED")
+QUEUED: Final = encoded_reply(bytearray(b"+QUEUED\r\n"))
 REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
 # Of transactions that only read; their commands are counted instead.
 UNREPORTED: Final = CommandStats()
@@ -63,9 +63,9 @@ class Transaction(Origin):
     def __init__(self, connection: Connection) -> None:
         self._init_origin()
         self.connection = connection
-        self._front = connection.front
-        self.read_mode = connection.read_mode
-        self.offset = connection.offset  # of the database that the next command works in
+        self._front = self.connection.front  # the field has a C type, and the argument does not
+        self.read_mode = self.connection.read_mode
+        self.offset = self.connection.offset  # of the database that the next command works in
         self.commands: list[tuple[BoundCommand, list[str]]] = []
         self._priced = 0  # how many of them do work that depends on the data
         self._has_data_commands_only = True
@@ -82,7 +82,7 @@ class Transaction(Origin):
         self._watch: Watch | None = None  # that must be intact
         self.slot: int | None = None  # of its keys, if there are several groups
         self._all_have_keys = False
-        connection.caller.is_queueing = True
+        self.connection.caller.is_queueing = True
 
     def accept(self, connection: Connection, row: BoundCommand, words: list[str]) -> bool:
         """Take a command that the gate has admitted. False: it has to come again later."""
@@ -178,7 +178,7 @@ class Transaction(Origin):
             connection.expect(1)
         elif writes:
             front.proposer.write_together(self, connection, self.commands)
-            self.commands.clear()  # freeing them later, out of the CPU's cache, is slower
+            del self.commands[:]  # freeing them later, out of the CPU's cache, is slower
         elif self._is_pipelined:
             self.read = _exec_row(len(self.commands))
         else:
@@ -300,9 +300,7 @@ class Transaction(Origin):
             self.connection.unblock(self._reply(), None)
 
     def _reply(self) -> object:
-        if self._instead is not None or self.connection.mute:
-            return self._instead
-        return {"bypass": self.out}
+        return encoded_reply(self.out) if self._instead is None else self._instead
 
 
 def multi(connection: Connection, words: list[str]) -> bool:

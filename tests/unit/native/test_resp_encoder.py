@@ -20,10 +20,12 @@ from pyraft_fast._limits import NESTING_MAX, REPLY_BYTES_MAX
 from pyraft_fast._native._resp import (
     Parser,
     ReplyParser,
+    begin_array,
     drain,
     encode,
     encode_command,
     encode_into,
+    encoded_reply,
 )
 from pyraft_fast.errors import (
     ClusterDown,
@@ -257,6 +259,18 @@ def test_only_a_bytearray_that_may_grow_is_written_to() -> None:
             with pytest.raises(BufferError):
                 encode_into(out, value)
     assert out == b"seen"
+
+
+def test_an_array_can_be_encoded_in_steps_and_sent_as_one_reply() -> None:
+    values = [1, "two", None, *range(100)]
+    array, out = bytearray(), bytearray(b"+OK\r\n")
+    begin_array(array, len(values))
+    for value in values:
+        encode_into(array, value)
+    encode_into(out, encoded_reply(array))
+    assert out == b"+OK\r\n" + encode(values)
+    with pytest.raises(ValueError, match="bytes of its own"):
+        encode_into(array, encoded_reply(array))
 
 
 def nested(levels: int) -> Any:
