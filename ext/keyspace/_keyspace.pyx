@@ -803,7 +803,7 @@ cdef class Keyspace(GrowingDict):
                 self.place(key, value)
             return 0
         if tracker.checks_values:
-            if is_common(<PyObject*> value) and is_common(<PyObject*> key) and tracker.is_alone():
+            if is_stored_as_is(value) and is_common(<PyObject*> key) and tracker.is_alone():
                 if expiry == UNSTATED:
                     self.drop_expiry(key)
                 self.put(key, value)
@@ -992,6 +992,8 @@ cdef class ReadHandler:
     Setting or removing a key is refused, and small containers are handed out as copies. In-place
     changes are reported afterwards, in the first run and then in every 16th. Only a plain handler
     has a `name`.
+
+    `call` replaces its function, because Python calls a bound method faster than an object.
     """
 
     cdef object run
@@ -1008,7 +1010,7 @@ cdef class ReadHandler:
         self.runs = 0
         tracker.read_copier = copier
 
-    def __call__(self, node, words, /):
+    def call(self, node, words, /):
         """Run the handler. Raises RuntimeError if it changed anything."""
         cdef KeyTracker tracker = self.tracker
         if tracker.is_digesting or tracker.is_read_only:  # inside another handler

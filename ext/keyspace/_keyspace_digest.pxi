@@ -77,6 +77,7 @@ cdef enum:
 
 # Forms of the worker's types, for `know`; part of a digest too.
 cdef enum:
+    NO_FORM = 0
     FORM_RUN = 32  # a deque
     FORM_ITEMS = 33  # its members lie in order in `items`
     FORM_SCORES = 34  # `scores` maps members to floats, `entries` sorts them
@@ -99,6 +100,13 @@ cdef object _frozenset_iter = frozenset.__iter__
 def register(kind, int form, /):
     """Let values of exactly this type be digested in the given form."""
     _forms[kind] = form
+
+
+cdef inline int form_of(object value) except -1:
+    """The form in which a value's type is registered, or NO_FORM."""
+    if type(value) is dict or type(value) is list:
+        return NO_FORM
+    return _forms.get(type(value), NO_FORM)
 
 
 cdef inline u64 mixed(u64 a, u64 b) noexcept:
@@ -247,8 +255,8 @@ cdef u64 walk(object value, int level) except? 0:
         return mixed(IS_FLOAT, digest_bits(PyFloat_AS_DOUBLE(value)))
     if PyBytes_Check(value):
         return stretch(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, level)
-    form = _forms.get(type(value))
-    if form is not None:
+    cdef int form = form_of(value)
+    if form != NO_FORM:
         return known(value, form, level)
     if PyDict_Check(value):
         return mapping(value, IS_DICT, level)

@@ -138,7 +138,7 @@ cdef u64 changed_keys(
         else:
             now = in_place_digest(<object> found, stored)
         if before is True or before is False or now != <u64> before:
-            found = PyDict_GetItemWithError(deadlines, key)
+            found = PyDict_GetItemWithError(deadlines, key) if PyDict_Size(deadlines) else NULL
             due = 2 if found is NULL else checked(<object> found)
             total += mixed(checked(key), mixed(now, due))
     return total
@@ -161,6 +161,9 @@ cdef u64 named_entries(object value, StoredContainers stored, int level, int lev
     """
     cdef u64 total = 0
     cdef u64 inner
+    cdef Py_ssize_t at = 0
+    cdef PyObject* key
+    cdef PyObject* entry
     if not levels_left or not PyDict_Check(value):
         return 0
     if PyDict_Size(value) > limit_at(level):
@@ -170,7 +173,10 @@ cdef u64 named_entries(object value, StoredContainers stored, int level, int lev
                 checked(name), checked(item) + named_entries(item, stored, 0, levels_left - 1)
             )
         return total
-    for name, item in dict.items(value):
+    while PyDict_Next(value, &at, &key, &entry):
+        if not PyDict_Check(<object> entry):
+            continue
+        name, item = <object> key, <object> entry  # held, as in `mapping`
         inner = named_entries(item, stored, level + 1, levels_left - 1)
         if inner:
             total += mixed(checked(name), inner)

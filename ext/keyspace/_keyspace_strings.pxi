@@ -158,11 +158,16 @@ cdef int patch_packed(
     return 0
 
 
+cdef inline bint is_ascii(object value) noexcept:
+    """Whether a value is a str whose characters are its UTF-8 form."""
+    return type(value) is str and PyUnicode_IS_ASCII(value)
+
+
 cdef u64 stored_digest(object value, bint as_bytes, int level) except? 0:
     """The digest of a stored value, packed or not. `as_bytes` digests a str by its UTF-8 form."""
     cdef StringView view
     kind = type_of(<PyObject*> value)
-    if kind is bytes or (kind is str and as_bytes):
+    if kind is bytes or (kind is str and as_bytes and not is_ascii(value)):
         try:
             view = StringView(value)
         except UnicodeEncodeError:  # a lone surrogate; such a str is never packed

@@ -19,6 +19,11 @@ cdef inline bint has_lifetimes(object value) except -1:
     return Py_TYPE(value) != &PyDict_Type and PyDict_Check(value) and hasattr(value, "timetables")
 
 
+cdef inline bint is_stored_as_is(object value) except -1:
+    """Whether a value is valid, immutable and never packed."""
+    return is_common(<PyObject*> value) or (is_narrow(<PyObject*> value) and nature(value) == PLAIN)
+
+
 @cython.final
 cdef class StoredContainers:
     """The containers that one command of a program has stored or fetched.
@@ -123,7 +128,7 @@ cdef class StoredContainers:
         cdef Py_ssize_t holders = 2 + (held is not value)  # its place, `one`, and perhaps `held`
         cdef bint is_large = not whole and len(held) > SMALL
         cdef int kind
-        if held is value and not is_large and _forms.get(type(value)) == FORM_BLOCKS:
+        if held is value and not is_large and form_of(value) == FORM_BLOCKS:
             held = list(value)
         if depth >= NESTED_MAX or self.places > PLACES_MAX:
             return False

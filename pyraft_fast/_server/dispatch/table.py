@@ -304,8 +304,9 @@ class DispatchTable:
         if offset < 0:
             selected = store.databases.at(offset)
             function = in_database(function, self._host, selected)
-            function = ReadHandler(function, selected.tracker, selected.data, copy_small, name)
-        return self.wrap_read(ReadHandler(function, store.tracker, store.data, copy_small, name))
+            function = ReadHandler(function, selected.tracker, selected.data, copy_small, name).call
+        guarded = ReadHandler(function, store.tracker, store.data, copy_small, name)
+        return self.wrap_read(guarded.call)
 
     def _writing(self, spec: CommandSpec, offset: int) -> Handler:
         """Wrap a program's write to check that its values can be stored."""

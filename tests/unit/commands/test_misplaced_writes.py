@@ -26,7 +26,7 @@ hset h a 1,hexpire h 100 fields 1 a,hpersist h fields 1 a,hgetdel h fields 1 a""
 
 
 def as_read(node: FakeNode, function: Any, words: list[Any]) -> None:
-    ReadHandler(function, node.store.tracker, node.data, copy_small)(node, words)
+    ReadHandler(function, node.store.tracker, node.data, copy_small).call(node, words)
 
 
 def as_machine(node: FakeNode, function: Any, words: list[Any]) -> None:

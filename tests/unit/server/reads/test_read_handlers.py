@@ -179,7 +179,9 @@ def test_built_in_reads_change_no_data() -> None:
     lines = [line.split() for row in rows for line in row.split("|") if line]
     node.store.begin_read(node.store.now_ms)
     for words in lines:
-        ReadHandler(reads[words[0]], node.store.tracker, node.store.data, copy_small)(node, words)
+        ReadHandler(reads[words[0]], node.store.tracker, node.store.data, copy_small).call(
+            node, words
+        )
     assert seen(node) == before
     assert {words[0] for words in lines} == set(reads) - {
         "raft.state",
