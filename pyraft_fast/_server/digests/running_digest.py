@@ -104,18 +104,19 @@ class Track:
         outcome, log = self._store.outcome.take()
         if not self.every:
             return
-        digest, self.needs_guard = outcome, True
+        digest = outcome
         if self._store.databases.is_digesting:
             digest, digested = self._digest_touched(index)
             digest, log = mix(digest, outcome) if outcome else digest, digested + log
             self._all_total = (self._all_total + mix(index, digest)) & WORD
             self.fresh.append((index, digest))
+            self.needs_guard = True
         if index % SAMPLE_EVERY == 0:
             self._total = (self._total + mix(index, digest)) & WORD
         elif outcome:
             self._total = (self._total + mix(index, outcome)) & WORD
-        if outcome:
-            self.has_new_outcomes = self.has_peers
+        if outcome and self.has_peers and not self.has_new_outcomes:
+            self.has_new_outcomes = self.needs_guard = True  # one report covers the later ones too
         self.count += 1
         order = self._order
         self._known[index] = (digest, self._total, self._all_total)
