@@ -96,6 +96,8 @@ cdef extern from *:
     void give_back() noexcept nogil
     int leave_with(int status) noexcept
 
+include "_system_mark.pxi"
+
 IS_LINUX, STEADY_CLOCK = is_linux, steady_clock
 os.register_at_fork(after_in_child=lambda: forget_crash_flag())  # our own forks run no C handlers
 

@@ -13,7 +13,8 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._consensus.driver import Driver
-from pyraft_fast._ipc.call_mark import RAN, RAN_AT, TERM, TERM_AT, Memory, RunningCall, read_mark
+from pyraft_fast._ipc.call_mark import Memory, RunningCall, read_mark
+from pyraft_fast._native._system import CallMark
 from pyraft_fast.errors import RaftException
 
 POLL_SECONDS: Final = 0.1
@@ -24,7 +25,7 @@ class CallWatch:
     """Polls the mark. `send` takes a note to all other members."""
 
     def __init__(self, mark: Memory, driver: Driver, send: Callable[[bytes], None]) -> None:
-        self._mark, self._driver, self._send = mark, driver, send
+        self._mark, self._driver, self._send = CallMark(mark), driver, send
         self._loop = asyncio.get_running_loop()
         self._serial = self._stuck_serial = self._term = 0
         self._since = 0.0
@@ -36,7 +37,7 @@ class CallWatch:
         call = self._look()
         if call is not None and (call.ran_ms or call.has_crashed):
             self._is_announced = True
-            RAN.pack_into(self._mark, RAN_AT, call.ran_ms)
+            self._mark.set_ran_ms(call.ran_ms)
             self._send(call.encode())
             is_stuck = 0 < call.limit_ms <= call.ran_ms - GRACE_MS
             if is_stuck and self._serial != self._stuck_serial:
@@ -61,7 +62,7 @@ class CallWatch:
 
     def show_term(self, term: int) -> None:
         """Stop the stage of an earlier term, which reads the pipe only between time slices."""
-        TERM.pack_into(self._mark, TERM_AT, term)
+        self._mark.set_term(term)
 
     def serving_died(self) -> None:
         """Name the call that was running, before this process exits too."""

@@ -8,22 +8,12 @@ from __future__ import annotations
 
 import mmap
 import os
-import struct
 from typing import Final, NamedTuple, TypeAlias
 
 from pyraft_fast._native._entry import unpackb
+from pyraft_fast._native._system import MARK_BYTES, CallMark
 from pyraft_fast._serialization import convert, packb
 
-# Whether a fatal signal has arrived, `ran_ms`, `limit_ms`, `checksum`, `command`, and the call's
-# serial number. That is written last, and is 0 between calls.
-LAYOUT: Final = struct.Struct("<IIII232pQ")
-RAN: Final = struct.Struct("<I")
-RAN_AT: Final = 4
-SERIAL: Final = struct.Struct("<Q")
-SERIAL_AT: Final = LAYOUT.size - SERIAL.size
-TERM: Final = struct.Struct("<Q")  # the newest one that consensus has reported
-TERM_AT: Final = LAYOUT.size
-MARK_BYTES: Final = TERM_AT + TERM.size
 KIND: Final = "running"
 PREFIX: Final = packb([KIND, 0, 0])[:-1]
 GUILTY_KIND: Final = "guilty"  # the note with the verdicts of `_server.stage.suspects`
@@ -70,16 +60,7 @@ def map_mark(path: str, creates: bool) -> Memory:
         os.close(fd)
 
 
-def read_mark(mark: Memory) -> tuple[int, RunningCall]:
+def read_mark(mark: CallMark) -> tuple[int, RunningCall]:
     """The serial number of the running call, or 0, and that call."""
-    has_crashed, ran_ms, limit_ms, checksum, command, serial = LAYOUT.unpack_from(mark)
-    name = command.decode(errors="replace")
-    return serial, RunningCall(name, checksum, ran_ms, limit_ms, bool(has_crashed))
-
-
-def write_mark(
-    mark: Memory, serial: int, command: str, checksum: int, limit_ms: int, ran_ms: int = 0,
-    has_crashed: bool = False,
-) -> None:  # fmt: skip
-    """Name a call in the mark; see `RunningCall`."""
-    LAYOUT.pack_into(mark, 0, has_crashed, ran_ms, limit_ms, checksum, command.encode(), serial)
+    serial, command, checksum, ran_ms, limit_ms, has_crashed = mark.read()
+    return serial, RunningCall(command, checksum, ran_ms, limit_ms, has_crashed)

@@ -10,19 +10,18 @@ from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
-from pyraft_fast._commands.words import Handler, Words, arity_error
+from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.machines.levels import level_of
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
-from pyraft_fast.machines._execution.runner import CommandRun, GapScreen
-from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._execution.runner import CommandRun, GapScreen, VersionSwitch
 from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.protocol._tracing import TracedName, renamed
+from pyraft_fast.protocol._tracing import renamed
 
 WATCHED_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
 
@@ -49,6 +48,9 @@ class MachineCommand:
         self.remote_name = self.local_name.encode().decode()  # an equal string, but another object
         self.runs = {version: self._make_run(version) for version in self._methods}
         self._leasts = {version: method.least for version, method in self._methods.items()}
+        self._switch = VersionSwitch(
+            name, lineage, executor, self.runs, self._leasts, self._check_count, self.local_name
+        )
 
     def spec(self) -> list[Any]:
         """Announce a write to the executor, and return the entry for the handler table."""
@@ -56,8 +58,9 @@ class MachineCommand:
         is_write = any(method.is_write for method in methods.values())
         if is_write:
             code = 1 + checksum([[at, lineage.releases[at].types[name]] for at in methods])
-            for spelling in (name, *(method.pinned for method in methods.values())):
-                self._executor.writes[spelling], self._executor.codes[spelling] = self.find, code
+            for spelling in self._usual_spellings():
+                self._executor.writes[spelling] = self._switch.find
+                self._executor.codes[spelling] = code
         earlier = {version: self._handler(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
@@ -66,19 +69,12 @@ class MachineCommand:
         most = 0 if is_open else max(method.most for method in methods.values())
         return [newest, "we" if is_write else "r", min(self._leasts.values()), most]
 
-    def find(self, words: Words) -> CommandRun:
-        """The run of the version that is in charge. Raises if this node cannot run the call."""
-        lineage = self._lineage
-        active = lineage.active
-        if lineage.conflict or active not in self.runs:
-            error = lineage.refusal(self._name)
-            if error is not None:
-                raise error
-        if len(words) <= self._leasts[active] and "@" not in words[0]:
-            raise arity_error(self._name)
-        if active < self._newest_version:
-            self._check_count(active, words)
-        return self.runs[active]
+    def _usual_spellings(self) -> list[str]:
+        """The spellings that are found without being converted. Redis clients send capitals."""
+        spellings = [self._name, *(method.pinned for method in self._methods.values())]
+        if self._name.isascii():  # "straße" in capitals is another name
+            spellings.append(self._name.upper())
+        return spellings
 
     def _check_count(self, version: int, words: Words) -> None:
         """Raise TryAgain for a call with a parameter that only a later version has."""
@@ -128,20 +124,15 @@ class MachineCommand:
     def _handler(self, version: int) -> Handler:
         """A plain function, since the handler table reads a command's properties from it."""
         method, run, methods = self._methods[version], self.runs[version], self._methods.values()
-        release, transaction, find = self._lineage.releases[version], self._transaction, self.find
-        executor, local_name = self._executor, self.local_name
+        release, transaction = self._lineage.releases[version], self._transaction
+        switch = self._switch
 
         def write(node: Any, words: Words) -> Any:
             transaction.notes.check_write(method.name)  # a read may have looked this function up
             return run.write(node, words)
 
         def read(node: Any, words: Words) -> Any:
-            if transaction.is_open and transaction.in_direct_read():
-                return _in_between(transaction, find(words), words)
-            name = words[0]
-            if name is local_name or (type(name) is TracedName and name.name is local_name):
-                return executor.watch_read(find(words), words)
-            return executor.run_read(find(words), words)
+            return switch.read(words)
 
         handler = write if method.is_write else read
         handler.__doc__ = method.help
@@ -163,7 +154,7 @@ class MachineCommand:
         Only writes that ask for it are tried. A try counts if it changes nothing and is repeated
         otherwise, so a raffle with a chance of 1 in 50 would be won once in 2,500 calls.
         """
-        run = self.find(words)
+        run = self._switch.find(words)
         method = self._methods[self._lineage.active]
         is_worth_trying = method.is_idle and self._name in self._executor.idle
         if not (method.waits or is_worth_trying):
@@ -205,15 +196,6 @@ class MachineCommand:
             return guarded
         screen = _screen(method)
         return None if screen is None else partial(screen.prepare, guarded)
-
-
-def _in_between(transaction: MachineTransaction, run: CommandRun, words: Words) -> Any:
-    """Run a signal handler's read, and let the read that it has interrupted go on."""
-    command, is_write = transaction.command, transaction.is_write
-    try:
-        return run.read(words)
-    finally:
-        transaction.command, transaction.is_write, transaction.is_open = command, is_write, True
 
 
 def _screen(method: Method) -> GapScreen | None:

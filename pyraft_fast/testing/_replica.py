@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.words import Words
-from pyraft_fast._ipc.call_mark import MARK_BYTES
+from pyraft_fast._native._system import MARK_BYTES
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.process.engine import Engine

@@ -20,9 +20,9 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus import __main__ as main
 from pyraft_fast._ipc import ring as ring_module
-from pyraft_fast._ipc.call_mark import MARK_BYTES
 from pyraft_fast._ipc.spawn import Ends
 from pyraft_fast._native._mailbox import Mailbox
+from pyraft_fast._native._system import MARK_BYTES
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.link import child as child_module
 from pyraft_fast._server.process import service as service_module

@@ -8,7 +8,8 @@ cdef Py_ssize_t WRAPPED_AT
 
 @cython.final
 cdef class ChangeSet:
-    cdef dict _results, _sessions, _errors
+    cdef list _results
+    cdef dict _sessions, _errors
     cdef Executor _executor
     cdef Once _once
 

@@ -36,7 +36,7 @@ class ChangeSet:
 
     def store(self, position: int) -> None:
         """Store the result of a call whose caller is not here."""
-        result = self._results.get(position)
+        result = self._results[position]
         if result is None:
             return
         kind, packed, deltas = result
@@ -50,7 +50,7 @@ class ChangeSet:
         """Store the result of a call from this node. Returns its reply, and the error in that."""
         is_wrapped = position in self._sessions or words[0].lower() == ONCE
         call = words[WRAPPED_AT:] if is_wrapped else words
-        result = self._results.get(position)
+        result = self._results[position]
         if result is None:
             earlier = self._once.admit(words) if is_wrapped else None
             if earlier is None:

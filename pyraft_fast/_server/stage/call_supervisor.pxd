@@ -1,21 +1,28 @@
 cimport cython
 
 from pyraft_fast._commands.state.computed cimport Executor
+from pyraft_fast._native._system cimport CallMark
+from pyraft_fast._server.stage.read_watchdog cimport ReadWatchdog
 
-cdef object packb, crc32, write_mark, _pack_serial, _unpack_term, SERIAL_AT, TERM_AT
+cdef object packb, crc32
+cdef unsigned int READ_LIMIT_MS
 
 
 @cython.final
 cdef class CallSupervisor:
-    cdef public object watchdog, suspects, trials
-    cdef object _host, _settings, _link, _system, _term, _reads, _mark, _serial
+    cdef public object watchdog, suspects, trials, term
+    cdef object _host, _settings, _link, _system, _reads, _run_call
+    cdef ReadWatchdog _read_watchdog
+    cdef CallMark _mark
+    cdef unsigned long long _serial
+    cdef unsigned int _limit_ms
     cdef Executor _executor
     cdef dict _names
     cdef double _log_at, _alarm_seconds
     cdef long _pid
     cdef bint _is_forked
 
-    cpdef bint is_outdated(self) except -1
+    cpdef bint is_outdated(self, unsigned long long term) except -1
     cpdef run(self, calls, Py_ssize_t place, failure, is_alone)
     cdef tuple _id_of(self, words)
     cdef _run_here(self, command, checksum, run, words, failure)

@@ -27,20 +27,11 @@ from pyraft_fast._commands.state.computed import Executor, Interrupted, Result
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import call_mark
-from pyraft_fast._ipc.call_mark import (
-    MARK_BYTES,
-    SERIAL,
-    SERIAL_AT,
-    TERM,
-    TERM_AT,
-    Memory,
-    read_mark,
-    write_mark,
-)
+from pyraft_fast._ipc.call_mark import read_mark
 from pyraft_fast._ipc.system import System
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._entry import packb
-from pyraft_fast._native._system import report_crashes
+from pyraft_fast._native._system import MARK_BYTES, CallMark, report_crashes
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.stage.read_suspects import ReadSuspects
@@ -65,9 +56,8 @@ T = TypeVar("T")
 NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
 LONG_CALL_MS: Final = 1000  # after which another node's call is logged
+READ_LIMIT_MS: Final = 0  # by which a mark tells a read from a write
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
-_pack_serial: Final = SERIAL.pack_into
-_unpack_term: Final = TERM.unpack_from
 
 
 class CallSupervisor:
@@ -78,19 +68,22 @@ class CallSupervisor:
         term: Callable[[], int], is_replicated: Callable[[], bool], system: System,
     ) -> None:  # fmt: skip
         self._host, self._settings, self._executor = host, settings, executor
-        self._link, self._system, self.watchdog, self._term = link, system, watchdog, term
+        self._link, self._system, self.watchdog, self.term = link, system, watchdog, term
         self.suspects = Suspects(system.monotonic, term)
         self.trials = Trials(settings, executor, self.suspects, system, self._convict)
         self._reads = ReadSuspects(self.suspects, system, self._announce)
-        self._mark: Memory = bytearray(MARK_BYTES)
+        self._read_watchdog = ReadWatchdog(host, settings, executor, system, is_replicated)
+        self._mark = CallMark(bytearray(MARK_BYTES))
         self._serial = 0
         self._names: dict[str, str] = {}
         self._log_at = 0.0
+        self._limit_ms = 0  # for each of the calls that are running
         self._alarm_seconds = 0.0  # left of the process' alarm when the calls began
         self._pid = os.getpid()
         self._is_forked = False  # by the write that is running
+        self._run_call = executor.run
         executor.dry_run, executor.run_read = self._dry_run, self._run_read
-        executor.watch_read = ReadWatchdog(host, settings, executor, system, is_replicated).run
+        executor.watch_read = self._read_watchdog.run
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""
@@ -98,14 +91,14 @@ class CallSupervisor:
             return
         path = NodeFile.CALL.path(self._settings.folder, self._host.nid)
         try:
-            self._mark = self._system.map_mark(path, True)
+            self._mark = CallMark(self._system.map_mark(path, True))
         except OSError as error:
             self._host.log_warn(f"cannot map {path}, so a crash would name no write: {error}")
         serial, call = read_mark(self._mark)
-        _pack_serial(self._mark, SERIAL_AT, 0)
-        TERM.pack_into(self._mark, TERM_AT, 0)
+        self._mark.clear()
+        self._mark.set_term(0)
         if serial == VERDICT:
-            self.suspects.report(self._host.nid, call)
+            self.suspects.report(self._host.nid, call._replace(has_crashed=True))
         elif serial:
             self._report(self._host.nid, call._replace(has_crashed=True))
 
@@ -116,9 +109,10 @@ class CallSupervisor:
         running_serial, _ = read_mark(self._mark)
         if verdict is not None and not running_serial:
             call_id, suspect = verdict
-            ran_ms = 1 if suspect.is_endless else 0  # an endless call has reached its limit
-            write_mark(self._mark, VERDICT, *call_id, limit_ms=1, ran_ms=ran_ms, has_crashed=True)
-        self._mark = bytearray(MARK_BYTES)
+            self._mark.set(VERDICT, call_id.command, call_id.checksum, 1)
+            if suspect.is_endless:  # it has reached that limit of 1 ms
+                self._mark.set_ran_ms(1)
+        self._mark = CallMark(bytearray(MARK_BYTES))
 
     def forked(self) -> None:
         """A write's child must end with that write, or it would go on as a copy of the node."""
@@ -172,12 +166,12 @@ class CallSupervisor:
 
     # For the stage
 
-    def is_outdated(self) -> bool:
-        """Whether news of a later term is waiting in the pipe.
+    def is_outdated(self, term: int) -> bool:
+        """Whether news of a later term than this one is waiting in the pipe.
 
         The next leader may be running the same calls already, and a bad one would cost both nodes.
         """
-        return bool(_unpack_term(self._mark, TERM_AT)[0] > self._term())
+        return self._mark.term() > term
 
     def begin(self, goes_on: bool) -> None:
         """Some calls follow, and then `end`. With `goes_on`, they are the rest of a batch."""
@@ -186,7 +180,8 @@ class CallSupervisor:
 
     def _watch(self) -> None:
         self._alarm_seconds = signal.getitimer(signal.ITIMER_REAL)[0]
-        report_crashes(self._mark)
+        self._limit_ms = self._settings.write_seconds_max * 1000
+        report_crashes(self._mark.memory)
 
     def end(self) -> None:
         """Clean up after the calls."""
@@ -221,7 +216,7 @@ class CallSupervisor:
             except RaftException as error:
                 return self._executor.abort(error)
         try:
-            return self._run_here(command, checksum, self._executor.run, words, failure)
+            return self._run_here(command, checksum, self._run_call, words, failure)
         except Interrupted as error:
             return self._executor.abort(self._interrupted(CallId(command, checksum), error))
         except BaseException:  # this node stops, and the next leader must not do the same
@@ -256,15 +251,15 @@ class CallSupervisor:
         try:
             checksum = crc32(packb(words[1:]))
         except CommandError:  # Python objects, which no client has sent
-            return self._executor.watch_read(run, words)
+            return self._read_watchdog.run(run, words)
         if self._reads.stuck or self._reads.fatal or self.suspects.known:
             self._reads.check(CallId(run.name, checksum), run.read, words)
         self._serial += 1
-        write_mark(self._mark, self._serial, run.name, checksum, limit_ms=0)
+        self._mark.set(self._serial, run.name, checksum, READ_LIMIT_MS)
         try:
-            return self._executor.watch_read(run, words)
+            return self._read_watchdog.run(run, words)
         finally:
-            _pack_serial(self._mark, SERIAL_AT, 0)
+            self._mark.clear()
 
     def _id_of(self, words: list[Any]) -> tuple[str, int]:
         """The fields of a call's `CallId`. Every write comes here, and a plain tuple is cheaper.
@@ -295,8 +290,7 @@ class CallSupervisor:
         """
         watchdog = self.watchdog
         self._serial += 1
-        limit_ms = self._settings.write_seconds_max * 1000
-        write_mark(self._mark, self._serial, command, checksum, limit_ms)
+        self._mark.set(self._serial, command, checksum, self._limit_ms)
         watchdog.command = command
         try:
             result = run(words) if failure is None else run(words, failure)
@@ -307,12 +301,12 @@ class CallSupervisor:
             if self._is_forked:
                 os._exit(1)
             watchdog.command = ""
-            _pack_serial(self._mark, SERIAL_AT, 0)
+            self._mark.clear()
             if watchdog.is_interrupting:
                 watchdog.disarm()
 
     def _interrupted(self, call_id: CallId, error: Interrupted) -> CommandError:
-        _pack_serial(self._mark, SERIAL_AT, 0)  # it may have struck in the `finally` above
+        self._mark.clear()  # it may have struck in the `finally` above
         self.watchdog.disarm()
         line = where(traceback.walk_tb(error.__traceback__))
         seconds = self._settings.write_seconds_max

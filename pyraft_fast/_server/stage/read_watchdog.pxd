@@ -9,6 +9,7 @@ cdef class ReadWatchdog:
     cdef double _seen_at
     cdef dict _warn_at
 
+    cpdef run(self, run, words)
     @cython.locals(was_interrupted=bint)
     cdef _run_armed(self, run, words)
     cdef bint _disarm(self) except -1

@@ -4,11 +4,14 @@ from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._entry cimport seal
 from pyraft_fast._native._system cimport monotonic_ns
 from pyraft_fast._server.apply.applier cimport Applier
+from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, Times
 from pyraft_fast._server.stage.call_supervisor cimport CallSupervisor
 from pyraft_fast._server.stage.staged cimport Progress, Staged
 
+cdef Py_ssize_t ITEM_BYTES
 
-@cython.locals(size=Py_ssize_t, items=dict)
+
+@cython.locals(size=Py_ssize_t, changes=list, items=dict, deadlines=dict)
 cdef Py_ssize_t _bytes_in(list calls) except -1
 
 
@@ -52,7 +55,10 @@ cdef class Stage:
     @cython.locals(sent=Staged)
     cdef _compute(self, Staged staged, Progress progress)
     cdef _finish(self, Staged staged, Progress progress)
-    @cython.locals(place=Py_ssize_t, until=double)
+    @cython.locals(
+        place=Py_ssize_t, until=double, term=cython.ulonglong, times=Times, stopwatch=Stopwatch,
+        began_ns=cython.longlong, took_ns=cython.longlong
+    )
     cdef _run_calls(self, Staged staged, Progress progress)
     cdef _seal(self, Staged staged, header, wait_ms)
     cdef _propose(self, Staged staged)

@@ -305,7 +305,8 @@ class Stage:
     def run(self) -> None:
         """Compute and propose what can be, for at most a time slice."""
         try:
-            if self._may_compute() and not (self._is_resting or self._supervisor.is_outdated()):
+            is_outdated = self._supervisor.is_outdated(self._supervisor.term())
+            if self._may_compute() and not (self._is_resting or is_outdated):
                 self._outgoing = []
                 self._run()
                 entries, self._outgoing = self._outgoing, None
@@ -556,6 +557,7 @@ class Stage:
 
     def _run_calls(self, staged: Staged, progress: Progress) -> None:
         stopwatch, until = self._reader.stopwatch, self._monotonic() + BATCH_SLICE_SECONDS
+        term = self._supervisor.term()
         is_alone = partial(self._is_alone, staged, progress)
         while progress.done < len(progress.words):
             place = progress.done
@@ -578,7 +580,8 @@ class Stage:
             data, changes, answer = result
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
-            self.times[words[0].lower()].add(took_ns, 1)
+            times = self.times[words[0].lower()]
+            times.add(took_ns, 1)
             position = progress.positions[place]
             progress.results[position] = len(staged.changes), data
             progress.results_bytes += len(data)
@@ -593,7 +596,7 @@ class Stage:
                     staged.numbers[session] = number
                     progress.sessions[position] = [session, number, until_ms]
             # The time is also up after every interrupted call.
-            if was_held or self._monotonic() > until or self._supervisor.is_outdated():
+            if was_held or self._monotonic() > until or self._supervisor.is_outdated(term):
                 if self._executor.is_timer(words):
                     for pending in (staged, *self._queue.values()):
                         pending.skips_timers = True

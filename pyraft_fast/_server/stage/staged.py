@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
-from msgspec import Raw
 from msgspec.msgpack import encode
 
 from pyraft_fast._commands.state.computed import ResultHeader
@@ -13,6 +12,10 @@ from pyraft_fast._native._entry import ANY_SENDER, packb
 from pyraft_fast._server.writes.calls import Calls, CallTally
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
+# msgpack's marks. The results are encoded already, so a change set only puts them into an array.
+PAIR: Final = b"\x92"
+ARRAY_32: Final = b"\xdd"
+NIL: Final = b"\xc0"
 
 
 class Progress:
@@ -49,8 +52,11 @@ class Progress:
         """Encode the results for a `ResultHeader`."""
         if not is_change_set:
             return encode(self.results)
-        results = {position: Raw(data) for position, (_, data) in self.results.items()}
-        return encode([results, Raw(packb(self.sessions))])
+        results = [NIL] * len(self.words)
+        for position, (_, data) in self.results.items():
+            results[position] = data
+        start = PAIR + ARRAY_32 + len(results).to_bytes(4, "big")
+        return b"".join([start, *results, packb(self.sessions)])
 
 
 class Staged(CallTally):

@@ -1,14 +1,16 @@
 cimport cython
 
 from pyraft_fast._commands.state.computed cimport Executor
-from pyraft_fast._native._keyspace cimport get_untracked
+from pyraft_fast._native._keyspace cimport get_untracked, storable
 from pyraft_fast.machines._state.in_flight cimport InFlight
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.transaction cimport StoreView, MachineTransaction
 
 cdef int ANSWER, SAME, ERROR, WAIT
+cdef Py_ssize_t CLEARED_ITEMS_MIN
 
 cdef object _pack_any(value)
+cdef bint _is_small(answer) except -1
 cdef object _pack_answer(answer)
 cdef object _unpack_answer(packed)
 

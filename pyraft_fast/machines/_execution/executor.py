@@ -24,7 +24,7 @@ from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, make_patch
@@ -93,8 +93,7 @@ class MachineExecutor(Executor):
                 transaction.notes.unseal()
             if type(answer) is Wait:
                 return packb([WAIT, _pack_wait(answer), []]), [], answer
-            is_small = answer is None or (type(answer) is int and answer.bit_length() <= 64)
-            if find is not None and not is_small:
+            if find is not None and not _is_small(answer):
                 _check_sendable(name, answer)
             changes, deltas = transaction.captured, []
             for change in changes:
@@ -194,7 +193,9 @@ class MachineExecutor(Executor):
     def store(self, deltas: list[Any]) -> None:
         databases = self._transaction.databases
         for title, items, deadlines, removed in deltas:
-            view = self.sole_parts[title] if title in self.sole_parts else self._find_part(title)
+            view = self.sole_parts.get(title)
+            if view is None:
+                view = self._find_part(title)
             is_spare = view is None and title.endswith(SPARE)
             if view is None:
                 view = StoreView(title, self._transaction)
@@ -272,9 +273,14 @@ def _pack_any(value: Any) -> bytes:
         return data
 
 
+def _is_small(answer: Any) -> bool:
+    """Whether an answer is None or an int of 64 bits, which logs and connections take as it is."""
+    return answer is None or (type(answer) is int and storable(answer))
+
+
 def _pack_answer(answer: Any) -> Any:
     """An answer in the log's types. It has more: tuples, any keys, and numbers of any size."""
-    if answer is None or (type(answer) is int and answer.bit_length() < 64):
+    if _is_small(answer):
         return answer
     if type(answer) is str and answer.isascii():
         return _pack_any(answer)

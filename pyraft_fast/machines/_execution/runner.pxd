@@ -1,10 +1,11 @@
 cimport cython
 
+from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._values.value_type cimport ValueType
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 
-cdef object TracedName
+cdef object TracedName, new_context, setcontext
 
 
 cdef class GapScreen:
@@ -26,6 +27,7 @@ cdef class CommandRun:
     cdef public object more
     cdef ValueType form
     cdef public object answer, local_name, remote_name
+    cdef object _call_in_context
     cdef public object wait
     cdef public bint may_wait
     cdef public object admit
@@ -47,3 +49,16 @@ cdef class CommandRun:
     cpdef dry_run(self, words)
     cpdef read(self, words)
     cdef _hand_over(self, ValueType form, list holder)
+
+
+@cython.final
+cdef class VersionSwitch:
+    cdef object _name, _lineage, _check_count, _local_name, _catalog, _title
+    cdef object _active_entry, _run
+    cdef Py_ssize_t _active, _newest_version, _least
+    cdef Executor _executor
+    cdef MachineTransaction _transaction
+    cdef dict _runs, _leasts
+
+    cpdef find(self, words)
+    cdef _follow_catalog(self, entry)

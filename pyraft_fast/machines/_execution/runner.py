@@ -11,9 +11,10 @@ from contextlib import suppress
 from contextvars import Context
 from decimal import setcontext
 from itertools import chain, repeat
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES
+from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.copies import Unshared, copied
 from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS, TRUE_IN_UNIONS
 from pyraft_fast._commands.words import arity_error
@@ -27,6 +28,8 @@ from pyraft_fast.machines._state.tables import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._tracing import TracedName, enter_trace
+
+new_context: Final = Context().copy  # an empty one, in a quarter of the constructor's time
 
 
 class GapScreen:
@@ -90,6 +93,7 @@ class CommandRun:
         self.more = more
         self.form = form
         self.answer: Callable[[Any], Any] = self._reply
+        self._call_in_context = self._call
         self.local_name: str | None = None
         self.remote_name: str | None = None
         self.wait = wait
@@ -135,7 +139,7 @@ class CommandRun:
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words, self.transaction.level)
         try:
-            value = Context().run(self._call, words)
+            value = new_context().run(self._call_in_context, words)
         except BaseException:
             if self.transaction.level >= LEVEL_MIN:
                 with suppress(CommandError):
@@ -152,7 +156,7 @@ class CommandRun:
 
     def _call(self, words: Any) -> Any:
         """Up to three arguments are passed without building a list."""
-        setcontext(self.transaction.decimals.copy())
+        setcontext(self.transaction.copy_decimals())
         if type(words[0]) is TracedName:
             enter_trace(words[0])
         total = len(words)
@@ -245,3 +249,66 @@ class CommandRun:
             if is_unshared(holder, form.classes):
                 return Unshared(holder[0])
         return form.copy(holder[0])
+
+
+class VersionSwitch:
+    """Passes each call of a command to the `CommandRun` of the version that is in charge.
+
+    `lineage` is the machine's `Lineage`. `leasts` has the number of arguments that each version
+    needs, and `check_count(version, words)` raises if a call is meant for a later one.
+    """
+
+    def __init__(
+        self, name: str, lineage: Any, executor: Executor, runs: dict[int, CommandRun],
+        leasts: dict[int, int], check_count: Callable[[int, Any], None], local_name: str,
+    ) -> None:  # fmt: skip
+        self._name, self._lineage, self._executor = name, lineage, executor
+        self._runs, self._leasts, self._check_count = runs, leasts, check_count
+        self._local_name = local_name  # see `CommandRun`
+        self._newest_version = max(runs)
+        self._transaction: MachineTransaction = lineage.transaction
+        self._catalog = self._transaction.databases.enter(MACHINES).data
+        self._title = lineage.name
+        self._active = 0  # the version in charge
+        self._active_entry: object = None  # the catalog entry that states it, if any does
+        self._run: Any = None  # None if that version lacks the command
+        self._least = 0
+
+    def find(self, words: Any) -> CommandRun:
+        """The run of the version that is in charge. Raises if this node cannot run the call."""
+        entry = get_untracked(self._catalog, self._title)
+        if entry is None or entry is not self._active_entry:
+            self._follow_catalog(entry)
+        if self._run is None or self._lineage.conflict:
+            error = self._lineage.refusal(self._name)
+            if error is not None:
+                raise error
+        if len(words) <= self._least and "@" not in words[0]:
+            raise arity_error(self._name)
+        if self._active < self._newest_version:
+            self._check_count(self._active, words)
+        run: CommandRun = self._run
+        return run
+
+    def _follow_catalog(self, entry: object) -> None:
+        active = self._active = self._lineage.active
+        self._run, self._least = self._runs.get(active), self._leasts.get(active, 0)
+        self._active_entry = entry if self._lineage.entry.version else None
+
+    def read(self, words: Any) -> Any:
+        """Run a read, with the guards that its caller needs."""
+        run, name = self.find(words), words[0]
+        if self._transaction.is_open and self._transaction.in_direct_read():
+            return self._read_in_between(run, words)
+        if name is self._local_name or (type(name) is TracedName and name.name is self._local_name):
+            return self._executor.watch_read(run, words)
+        return self._executor.run_read(run, words)
+
+    def _read_in_between(self, run: CommandRun, words: Any) -> Any:
+        """Run a signal handler's read, and let the read that it has interrupted go on."""
+        transaction = self._transaction
+        command, is_write = transaction.command, transaction.is_write
+        try:
+            return run.read(words)
+        finally:
+            transaction.command, transaction.is_write, transaction.is_open = command, is_write, True

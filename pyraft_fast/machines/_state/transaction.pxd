@@ -33,7 +33,7 @@ cdef class MachineTransaction:
     cdef list fetched
     cdef Purpose fetching
     cdef public object savepoint, waited
-    cdef public object decimals
+    cdef readonly object decimals, copy_decimals
     cdef public object on_timers, cluster
     cdef public object in_direct_read, refuse_nested, unreadable
 

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
 
 GONE: Final = object()  # in place of a value that was removed
+NO_NAMES: Final[frozenset[str]] = frozenset()
 
 
 class TooManyItems(BaseException):
@@ -109,11 +110,16 @@ class MachineTransaction:
         self.fetching = noting()
         self.default_writer: Any = None  # while the node serves; see `_versions.default_writer`
         self.savepoint: Any = None  # while an inner call runs
-        self.decimals = decimal.getcontext().copy()  # every command gets a copy
+        self.adopt_decimals()
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
         self.cluster = cluster  # the id of the node's cluster, or 0 until it is known
         self.in_direct_read = in_direct_read  # whether it runs in its caller's thread
         self.refuse_nested, self.unreadable = _refuse_nested, _unreadable
+
+    def adopt_decimals(self) -> None:
+        """From now on, give every command a copy of this thread's decimal context."""
+        self.decimals = decimal.getcontext().copy()
+        self.copy_decimals = self.decimals.copy  # looking it up is a third of a copy's cost
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
         """Start a command. Raises CommandError inside a write, whose changes `end` would drop."""
@@ -563,11 +569,14 @@ class StoreView:
             for name in self.held:
                 if name in changes and name not in self.set_names:
                     deadlines[name] = self.stored_deadline(name)
-        deadlines.update(self.deadlines)
-        for name in changes if deadlines else ():
-            if deadlines.get(name, 0) is None:
-                del deadlines[name]
-        captured.append((self.title, changes, deadlines, set(self.removed)))
+        if self.deadlines:
+            deadlines.update(self.deadlines)
+        if deadlines:
+            for name in changes:
+                if deadlines.get(name, 0) is None:
+                    del deadlines[name]
+        removed = set(self.removed) if self.removed else NO_NAMES
+        captured.append((self.title, changes, deadlines, removed))
         if self.conversion is not None and changes:
             captured.append((self.conversion.spare.number, dict.fromkeys(changes), {}, ()))
 

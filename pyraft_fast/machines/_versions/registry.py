@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import decimal
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
@@ -58,7 +57,7 @@ class Registry(MachineVersions):
     def attach(self, cluster: MigrationHost) -> None:
         self.cluster = cluster
         self._transaction.default_writer = DefaultWriter(cluster)
-        self._transaction.decimals = decimal.getcontext().copy()
+        self._transaction.adopt_decimals()
         self._drivers = {}
 
     def _driver(self, lineage: Lineage) -> MigrationDriver:

@@ -245,3 +245,27 @@ def test_a_write_that_swallows_its_wait_is_still_undone() -> None:
 
     with Cluster(Stock) as cluster:
         assert (cluster[Stock].take(), cluster[Stock].get()) == (None, 0)
+
+
+def test_capitals_never_name_another_write() -> None:
+    class Roads(Machine):
+        @write
+        def strasse(self) -> str:
+            return "ss"
+
+        @write
+        def straße(self) -> str:
+            return "ß"
+
+    run = Staged(Roads)
+    assert [run(name) for name in ("ROADS.STRASSE", "ROADS.STRAßE")] == ["ss", "ß"]
+
+
+@pytest.mark.parametrize("number", [2**63, 2**64 - 1, 2**64, -(2**63), -(2**63) - 1])
+def test_an_answer_near_64_bits_arrives_unchanged(number: int) -> None:
+    class Numbers(Machine):
+        @write
+        def take(self) -> int:
+            return number
+
+    assert Staged(Numbers)("numbers.take") == number

@@ -22,6 +22,7 @@ import pytest
 from pyraft_fast import Machine, Table, read, write
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._ipc.call_mark import RunningCall, map_mark, read_mark
+from pyraft_fast._native._system import CallMark
 from pyraft_fast._server.stage import suspects, trials, watchdog
 from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually, service
@@ -188,7 +189,9 @@ def test_a_node_that_cannot_interrupt_a_write_says_that_it_hangs(node):
         client.send("photos.add a block")
         eventually(lambda: node.engine.hung)
         assert re.match(rf"photos.add .* interrupted, at {__file__}:\d+; restart", node.engine.hung)
-        assert read_mark(map_mark(f"{node.settings.folder}/raft_1.call", False))[1].command
+        assert read_mark(CallMark(map_mark(f"{node.settings.folder}/raft_1.call", False)))[
+            1
+        ].command
         ANSWER.set()
         assert "was interrupted" in client.reply() and not node.engine.hung
         assert client.ask("photos.show") == []
@@ -264,4 +267,4 @@ def test_a_fatal_signal_is_marked_before_it_ends_the_process(tmp_path):
     """
     done = subprocess.run([sys.executable, "-c", program, tmp_path / "mark"], check=False)
     assert done.returncode == -signal.SIGSEGV
-    assert read_mark(map_mark(str(tmp_path / "mark"), False))[1].has_crashed
+    assert read_mark(CallMark(map_mark(str(tmp_path / "mark"), False)))[1].has_crashed
