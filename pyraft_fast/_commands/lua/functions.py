@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.lua.scripts import run, sha_of
+from pyraft_fast._commands.lua.scripts import run
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.libraries import Function, Libraries, Library
 from pyraft_fast._commands.state.store import Context
@@ -79,28 +79,16 @@ def _read_code(context: Context, code: str) -> Library:
             "Library names can only contain letters, numbers, or underscores(_) and must be at "
             "least one character long"
         )
-    return Library(name, code, _functions_of(context, code))
+    library = Library(name, code)
+    library.functions = _functions_of(context, library)
+    return library
 
 
-def _run(
-    context: Context,
-    code: str,
-    function: str,
-    count: int,
-    words: Words,
-    may_write: bool,
-    user: User | None = None,
-    allows_oom: bool = False,
-) -> Any:
-    """Run a function, or list all if it is empty. Line 1 is blanked to keep line numbers."""
-    sha, text = "library:" + sha_of(code), code[code.index("\n") :]
-    return run(context, sha, text, count, words, may_write, user, function, allows_oom)
-
-
-def _functions_of(context: Context, code: str) -> tuple[Function, ...]:
+def _functions_of(context: Context, library: Library) -> tuple[Function, ...]:
     """Return the functions that a library registers."""
+    words = ["function", "", "0"]
     try:
-        found = _run(context, code, "", 0, ["function", "", "0"], may_write=False)
+        found: Any = run(context, library.script_name, library.code, 0, words, False, None, "")
     except RaftException as error:
         if str(error).startswith("Error compiling"):
             raise
@@ -239,7 +227,8 @@ def _call(context: Context, words: Words, user: User | None, only_reads: bool) -
     if only_reads and may_write:
         raise CommandError("Can not execute a script with write flag using *_ro command.")
     allows_oom = "allow-oom" in function.flags
-    return _run(context, library.code, function.name, count, words, may_write, user, allows_oom)
+    name, code = library.script_name, library.code
+    return run(context, name, code, count, words, may_write, user, function.name, allows_oom)
 
 
 @COMMANDS.write(

@@ -7,9 +7,6 @@ those they have. Loaded scripts are replicated, so EVALSHA works on any node. Be
 
 from __future__ import annotations
 
-import functools
-import hashlib
-import re
 from collections.abc import Collection
 from typing import Final
 
@@ -20,6 +17,7 @@ from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine
 from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.rules import SMALL_IMAGES
+from pyraft_fast._commands.state.script_cache import sha_of
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import (
     Reply,
@@ -27,7 +25,6 @@ from pyraft_fast._commands.words import (
     arity_error,
     integer,
     option,
-    raw,
     subcommand_error,
 )
 from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
@@ -47,9 +44,6 @@ COMMANDS: Final = Commands("scripting")
 
 ENGINE: Final = LuaEngine()
 OLD_ENGINES: Final = old_engines()
-SHORT_CHARS_MAX: Final = 4096  # the SHA-1 of scripts up to this length is cached
-SHORT_MAX: Final = 256  # entries in that cache
-SHEBANG: Final = re.compile(r"#!([^ \n]*)([^\n]*)")
 HELP: Final = [
     "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "EXISTS <sha1> [<sha1> ...]",
@@ -63,28 +57,16 @@ HELP: Final = [
 ]
 
 
-def sha_of(script: str) -> str:
-    """Return the SHA-1 that names a script."""
-    return _sha_of_short(script) if len(script) <= SHORT_CHARS_MAX else _digest(script)
-
-
-def _digest(script: str) -> str:
-    return hashlib.sha1(raw(script), usedforsecurity=False).hexdigest()
-
-
-_sha_of_short: Final = functools.lru_cache(SHORT_MAX)(_digest)
-
-
 def _engine(level: int) -> LuaEngine:
     return ENGINE if level >= SMALL_IMAGES else OLD_ENGINES[level]
 
 
-def _read_shebang(script: str) -> tuple[str, Collection[str]]:
-    """Strip a `#!lua` line. Return the rest, and the line's flags."""
-    found = SHEBANG.match(script) if script.startswith("#!") else None
-    if found is None:
-        return script, ()
-    engine, options = found.groups()
+def _flags_of(script: str) -> Collection[str]:
+    """The flags in a script's `#!lua` line, if it has one."""
+    if not script.startswith("#!"):
+        return ()
+    end = script.find("\n")
+    engine, _, options = (script[2:] if end < 0 else script[2:end]).partition(" ")
     if engine != "lua":
         raise CommandError(f"Unexpected engine in script shebang: #!{engine}")
     flags: set[str] = set()
@@ -92,19 +74,26 @@ def _read_shebang(script: str) -> tuple[str, Collection[str]]:
         name, _, value = part.partition("=")
         if name != "flags":
             raise CommandError(f"Unknown lua shebang option: {part}")
-        flags.update(filter(None, value.split(",")))
-    for flag in sorted(flags - FLAGS):
-        raise CommandError(f"Unexpected flag in script shebang: {flag}")
-    return script[found.end() :], flags
+        flags.update(value.split(","))
+    flags.discard("")
+    if not flags <= FLAGS:
+        raise CommandError(f"Unexpected flag in script shebang: {min(flags - FLAGS)}")
+    return flags
+
+
+def _check(context: Context, sha: str, script: str) -> None:
+    """Raise CommandError unless a script is valid."""
+    _flags_of(script)
+    _engine(context.store.level).check(sha, script)
 
 
 def _run(
     context: Context, sha: str, script: str, words: Words, user: User | None, may_write: bool
 ) -> object:
     count = integer(words[2])
-    text, flags = _read_shebang(script)
+    flags = _flags_of(script)
     may_write = may_write and "no-writes" not in flags
-    return run(context, sha, text, count, words, may_write, user, None, "allow-oom" in flags)
+    return run(context, sha, script, count, words, may_write, user, None, "allow-oom" in flags)
 
 
 def run(
@@ -185,7 +174,7 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
     sha = sha_of(script)
     if sha not in context.store.scripts:
-        _engine(context.store.level).check(sha, _read_shebang(script)[0])
+        _check(context, sha, script)
         _keep(context, sha, script)
     return _run(context, sha, script, words, user, may_write=True)
 
@@ -246,7 +235,7 @@ def do_script(context: Context, words: Words) -> Reply:
     if name == "LOAD" and count == 3:
         script = str(words[2])
         sha = sha_of(script)
-        _engine(context.store.level).check(sha, _read_shebang(script)[0])
+        _check(context, sha, script)
         _keep(context, sha, script)
         return sha
     if name == "EXISTS" and count >= 3:

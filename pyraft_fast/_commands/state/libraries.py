@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.state.script_cache import sha_of
 from pyraft_fast._limits import LIBRARIES_BYTES_MAX
 from pyraft_fast.errors import CommandError, StorageError
 
@@ -16,12 +19,18 @@ class Function(NamedTuple):
     flags: tuple[str, ...]
 
 
-class Library(NamedTuple):
+@dataclass
+class Library:
     """A library's code, including its first line, and its functions."""
 
     name: str
     code: str
-    functions: tuple[Function, ...]
+    functions: tuple[Function, ...] = ()
+
+    @cached_property
+    def script_name(self) -> str:
+        """The name of the code for the interpreter, and in messages."""
+        return f"library:{sha_of(self.code)}"
 
 
 class Libraries:

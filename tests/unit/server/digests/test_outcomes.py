@@ -17,9 +17,9 @@ import pytest
 
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.data import strings
-from pyraft_fast._commands.lua import scripts
 from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.script_cache import sha_of
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.judge import DigestReport
@@ -219,7 +219,7 @@ def test_a_single_node_stops_if_a_script_replays_differently(tmp_path: Path) -> 
         eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
         assert client.ask(f"HSET h f 0 {fields}", SCRIPT) == [LARGE + 1, 0]
     OUTSIDE["fee"] = 20
-    assert f"'script {scripts.sha_of(SCRIPT.split(chr(34))[1])}' has" in replay(tmp_path, log)[0]
+    assert f"'script {sha_of(SCRIPT.split(chr(34))[1])}' has" in replay(tmp_path, log)[0]
 
 
 @pytest.mark.parametrize("command", HANDLER_WRITES)

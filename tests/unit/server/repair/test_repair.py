@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.lua.scripts import sha_of
 from pyraft_fast._commands.state import repairs, rules
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 from pyraft_fast._commands.state.repairs import REPAIR, Declaration
+from pyraft_fast._commands.state.script_cache import sha_of
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.guard import EXIT_DIVERGED
 from pyraft_fast._server.digests.judge import DigestReply, DigestReport, decode
