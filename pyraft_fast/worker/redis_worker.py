@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyraft_fast._commands.data import data_commands
-from pyraft_fast._commands.lua import functions, scripts
+from pyraft_fast._commands.lua import interface as scripting
 from pyraft_fast.worker.worker import RespProtocol, Worker
 
 
@@ -12,6 +12,6 @@ class RedisWorker(Worker):
 
     def __init__(self, addr: str | None = None) -> None:
         super().__init__(addr)
-        for module in (*data_commands.MODULES, scripts, functions):
+        for module in (*data_commands.MODULES, *scripting.MODULES):
             self.handler.update(module.COMMANDS.table())
         self.set_protocol(RespProtocol())

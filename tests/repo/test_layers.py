@@ -89,14 +89,15 @@ ORDERS = {
 }
 
 # The optional parts, and the one module of each that the rest of a node may import. The command
-# line and its tools may import the others too.
+# line, its tools and the code for old levels may import the others too.
 ENTRY_POINTS = {
+    "_commands.lua": "_commands.lua.interface",
     "_server.relay": "_server.relay.shared_node",
     "_server.sharding": "_server.sharding.interface",
     "_server.web": "_server.web.server",
     "_server.zookeeper": "_server.zookeeper.server",
 }
-# What a node loads only if its settings ask for it. Sharding is not among them: see its interface.
+# What a node loads only if its settings ask for it. Lua and sharding are always loaded (law 5).
 ON_DEMAND = (
     "pyraft_fast._server.relay", "pyraft_fast._server.web", "pyraft_fast._server.zookeeper",
     "pyraft_fast._server.sharding.launcher", "pyraft_fast._tools", "pyraft_fast.client",
@@ -233,7 +234,7 @@ def test_the_core_imports_only_the_entry_point_of_an_optional_part(part: str) ->
     imported = {
         target
         for path in PYTHON
-        if not name_of(path).startswith((part, "_tools", "cli"))
+        if not name_of(path).startswith((part, "_legacy", "_tools", "cli"))
         for target, _ in arrows(path)
         if target.startswith(part)
     }

@@ -13,7 +13,7 @@ from typing import Any, Final
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.key_specs import key_specs, keys_and_flags
-from pyraft_fast._commands.lua import script_run
+from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._commands.spec import SPECS, Commands, CommandSpec, Source, sub
 from pyraft_fast._commands.syntax import NO_KEYS, pieces
 from pyraft_fast._commands.words import Words, glob, option
@@ -49,7 +49,7 @@ def _flags(spec: CommandSpec, whole: CommandSpec) -> list[Status]:
         "denyoom": "write" in categories and whole.grows is True,
         "admin": "admin" in categories and "fast" not in categories,  # not ROLE or LASTSAVE
         "pubsub": "pubsub" in categories,
-        "noscript": whole.name not in script_run.ROWS,
+        "noscript": not is_callable_from_script(whole.name),
         "blocking": "blocking" in categories,
         "loading": spec.local,
         "stale": spec.local,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._commands.admin.cluster import replicas_in
-from pyraft_fast._commands.lua.functions import do_function
+from pyraft_fast._commands.lua.interface import do_function
 from pyraft_fast._commands.spec import SPECS, Commands
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import (

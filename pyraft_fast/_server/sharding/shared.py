@@ -14,7 +14,7 @@ from msgspec import Struct
 from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.admin import shared_settings
-from pyraft_fast._commands.lua.functions import do_function
+from pyraft_fast._commands.lua.interface import do_function
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words, option, raw, text
 from pyraft_fast._serialization import packb, unpackb

@@ -1,0 +1,22 @@
+"""The entry point of scripting.
+
+Every node loads it at the start, because any log entry may hold a script, and a write must not
+import anything.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast._commands.lua import functions, scripts
+from pyraft_fast._commands.lua.functions import do_function
+from pyraft_fast._commands.lua.script_run import ROWS
+
+__all__ = ["MODULES", "do_function", "is_callable_from_script"]
+
+MODULES: Final = scripts, functions  # each has its `COMMANDS`
+
+
+def is_callable_from_script(name: str) -> bool:
+    """Whether `redis.call` can run a command."""
+    return name in ROWS
