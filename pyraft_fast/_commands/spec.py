@@ -21,6 +21,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import cached_property, partial
+from types import FunctionType
 from typing import Any, Final, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -271,6 +272,9 @@ SPECS: Final[dict[str, CommandSpec]] = {}  # the built-in commands of all import
 UNDESCRIBED: Final = CommandSpec()
 # The fields that decorators attach to each handler. Compiled functions take no attributes.
 _DECLARED: Final[WeakKeyDictionary[Callable[..., Any], CommandSpec]] = WeakKeyDictionary()
+# `mark` puts the fields of a plain function into this attribute instead. They may refer to a node
+# that refers to the function, and then `_DECLARED` would keep that node alive for ever.
+_ATTRIBUTE: Final = "_pyraft_fast_declared"
 # These are true of a name, so a handler that replaces a built-in command inherits them.
 _INHERITED: Final = (
     "subcommands", "group", "since", "syntax", "summary", "keys", "access", "access_for",
@@ -299,13 +303,27 @@ def mark(function: Callable[..., object], **fields: Any) -> None:
 
     Raises TypeError if it is unhashable or does not support weak references.
     """
-    _DECLARED[function] = replace(_DECLARED.get(function, UNDESCRIBED), **fields)
+    spec = replace(_declared_for(function), **fields)
+    if isinstance(function, FunctionType):
+        setattr(function, _ATTRIBUTE, (function, spec))
+    else:
+        _DECLARED[function] = spec
+
+
+def _declared_for(function: Callable[..., object]) -> CommandSpec:
+    """Return what was declared about this very object."""
+    if isinstance(function, FunctionType):
+        marked: tuple[object, CommandSpec] = vars(function).get(_ATTRIBUTE, (None, UNDESCRIBED))
+        owner, spec = marked
+        if owner is function:  # `functools.wraps` copies attributes
+            return spec
+    return _DECLARED.get(function, UNDESCRIBED)
 
 
 def declared(function: Callable[..., object]) -> CommandSpec:
     """Return what was declared about a function or bound method."""
     try:
-        return _DECLARED.get(getattr(function, "__func__", function), UNDESCRIBED)
+        return _declared_for(getattr(function, "__func__", function))
     except TypeError:  # nothing can have been declared
         return UNDESCRIBED
 

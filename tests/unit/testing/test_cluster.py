@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import shlex
 import threading
+import weakref
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -321,3 +323,13 @@ def test_a_migration_may_be_any_python(cluster: Cluster) -> None:
     for _ in range(3):
         cluster.change_leader()
         assert cluster[Lazy].get("pen") == runs == len(made)
+
+
+def test_nodes_are_freed_once_their_cluster_is_closed() -> None:
+    """Otherwise a test suite would grow by megabytes with each test."""
+    with Cluster(Clock, nodes=1) as cluster:
+        cluster[Clock].note("a")
+        node = weakref.ref(cluster.node)
+    del cluster
+    gc.collect()
+    assert node() is None
