@@ -81,9 +81,11 @@ def pytest_collection() -> Iterator[None]:
 @pytest.fixture(scope="module", autouse=True)
 def small_heap() -> Iterator[None]:
     """Many tests collect garbage. Spare them the objects that earlier files have left."""
-    yield
+    # Frozen objects are never collected, and pytest holds a test's fixtures until after teardown.
     gc.collect()
     gc.freeze()
+    yield
+    gc.collect()  # so that a file that was left open is blamed on these tests
 
 
 def is_long(item: pytest.Item) -> bool:
@@ -91,6 +93,19 @@ def is_long(item: pytest.Item) -> bool:
     marks = {mark.name for mark in item.iter_markers()}
     is_process = "process" in marks or str(item.path).startswith(PROCESS_TESTS)
     return "long" in marks or (is_process and "smoke" not in marks)
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    """`make test` does not import files of process tests that have none for it.
+
+    They may need packages that only `make test-long` installs. pytest does not ask about a file
+    that the command line names.
+    """
+    if IS_LONG or not str(collection_path).startswith(PROCESS_TESTS):
+        return None
+    if collection_path.match("test_*.py") and "smoke" not in collection_path.read_text():
+        return True
+    return None
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

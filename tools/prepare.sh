@@ -116,10 +116,15 @@ if [ -n "$conda" ]; then
         --override-channels --channel conda-forge redis-server=7.4 >/dev/null
 fi
 if [ "$purpose" = test ]; then
-    install '.[test]'
+    if [ -n "${PYRAFT_FAST_TEST_LONG:-}" ]; then
+        extras=test,test-long versions="3.4.1 5 7 8"
+    else
+        extras=test versions=8
+    fi
+    install ".[$extras]"
     # Every redis-py that people have, each beside the others. 3.4.1 wants distutils, which
     # setuptools still has.
-    for version in 3.4.1 5 7 8; do
+    for version in $versions; do
         library=$venv/clients/redis-$version
         [ -d "$library/redis" ] && continue
         exact="==$version"

@@ -75,7 +75,7 @@ print(redis.__version__, "ok")
 @pytest.mark.parametrize("version", smoke("8", VERSIONS))
 def test_each_redis_py_works_with_leader_and_follower(three: Cluster, version: str) -> None:
     library = CLIENTS / f"redis-{version}"
-    assert library.is_dir(), f"{library} is missing: `make test` installs it"
+    assert library.is_dir(), f"{library} is missing: `make test-long` installs it"
     for node in (three.leader(), three.follower()):
         done = subprocess.run(
             [sys.executable, "-W", "ignore", "-c", SCRIPT, str(node.port)],

@@ -26,6 +26,12 @@ def _nodes(path: Path) -> list[ast.AST]:
     return [node for node in ast.walk(tree_of(path)) if not isinstance(node, skipped)]
 
 
+def forget_trees() -> None:
+    """Free the parsed files, which take 300 MB."""
+    tree_of.cache_clear()
+    _nodes.cache_clear()
+
+
 def nodes_of(paths: Iterable[Path]) -> Iterator[tuple[Path, ast.AST]]:
     return ((path, node) for path in paths for node in _nodes(path))
 
