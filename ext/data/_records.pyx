@@ -9,11 +9,11 @@ from cpython.object cimport (
 )
 from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
-from cpython.type cimport PyType_GenericAlloc
 
 cdef extern from "Python.h":
     Py_ssize_t Py_REFCNT(PyObject *)
     PyTypeObject *Py_TYPE(PyObject *)
+    object PyType_GenericAlloc(PyTypeObject *, Py_ssize_t)
     int PyObject_GenericSetDict(object, object, void *) except -1
     PyTypeObject PyDict_Type, PyList_Type, PySet_Type, PyTuple_Type
 
@@ -79,7 +79,7 @@ cdef class ModelMaker:
 
     def make(self, dict fields not None, /):
         """A model that takes over a dict of all its fields."""
-        made = PyType_GenericAlloc(self.cls, 0)
+        made = PyType_GenericAlloc(<PyTypeObject *>self.cls, 0)
         PyObject_GenericSetDict(made, fields, NULL)
         set_slot(self.given, made, set(self.names))
         set_slot(self.extra, made, None)

@@ -185,6 +185,12 @@ def test_cython_modules_have_no_chain_of_is() -> None:
             assert not any(isinstance(op, ast.Is) for op in node.ops), f"{path}:{node.lineno}"
 
 
+def test_no_declared_method_is_used_as_a_value() -> None:
+    """Cython wraps it in a call that lacks an argument, which GCC 14 refuses. Use `getattr`."""
+    binaries = [path.with_suffix(SUFFIX) for path in TYPED]
+    assert not [path.name for path in binaries if b"__Pyx_CFunc_" in path.read_bytes()]
+
+
 def lone_arguments() -> set[tuple[str, str]]:
     """The compiled functions that take one required argument, each with that argument's name."""
     paths = [*(path.with_suffix(".py") for path in TYPED), *PACKAGE.glob("_native/*.pyi")]

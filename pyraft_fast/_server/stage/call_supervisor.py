@@ -83,7 +83,7 @@ class CallSupervisor:
         self._is_forked = False  # by the write that is running
         self._run_call = executor.run
         executor.dry_run, executor.run_read = self._dry_run, self._run_read
-        executor.watch_read = self._read_watchdog.run
+        executor.watch_read = getattr(self._read_watchdog, "run")  # noqa: B009 - a cpdef method
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""

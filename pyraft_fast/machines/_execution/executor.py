@@ -215,7 +215,8 @@ class MachineExecutor(Executor):
                 if deadlines or view.ends:
                     databases.enter(title)  # sets the store's clock to the entry's time
                 if databases.is_digesting:
-                    databases.change(title, "machines", view.take)
+                    take = getattr(view, "take")  # noqa: B009 - a cpdef method
+                    databases.change(title, "machines", take)
                 else:
                     view.take(view.store)
             finally:
