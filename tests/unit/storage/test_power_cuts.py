@@ -214,6 +214,16 @@ def test_old_segments_go_oldest_first() -> None:
         assert sorted(disk.files) == paths[len(paths) - len(disk.files) :]
 
 
+def test_a_reserved_segment_is_synced() -> None:
+    """Otherwise the log's writer would have to wait for that."""
+    disk = FakeDisk()
+    spares = Spares(disk, FOLDER, NID, SEGMENT)
+    spares.has_large_writes = True
+    spares.prepare()
+    (file,) = disk.files.values()
+    assert len(file.durable) >= SEGMENT and not file.pending
+
+
 def test_a_spare_segment_is_synced_as_it_is_filled() -> None:
     """Otherwise the first write to it would wait for all its zeros."""
     disk = FakeDisk()
@@ -237,6 +247,7 @@ CAUGHT_BY = {
         test_a_received_snapshot_is_whole_under_its_name_and_stays
     ],
     "_storage.spares:Spares._fill": [test_a_spare_segment_is_synced_as_it_is_filled],
+    "_storage.spares:Spares._reserve": [test_a_reserved_segment_is_synced],
 }
 
 
