@@ -3,13 +3,15 @@
 The log orders all messages. A subscriber that stays connected receives a run of them in that order,
 without gaps. The run includes every acknowledged message that was published after the subscription
 was confirmed, and none that was acknowledged before the client subscribed, unless its node was cut
-off at that time.
+off at that time. A cluster's only member may deliver a message without the log, which then counts
+as taking effect between two entries.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._server.reads.reader import NOOP_SCORE_MAX
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import Line, is_refused
 
@@ -46,6 +48,18 @@ class Published:
         self.answer: Any = None
 
 
+class RecordedHandler:
+    """A write's handler for calls that skip the log. It adds them to the run's `effects`."""
+
+    def __init__(self, handler: Any, effects: list[list[Any]]) -> None:
+        self.handler = handler
+        self.effects = effects
+
+    def __call__(self, node: Any, words: list[Any]) -> Any:
+        self.effects.append(words)
+        return self.handler(node, words)
+
+
 class Listeners(Kind):
     """The publishers and subscribers."""
 
@@ -63,10 +77,20 @@ class Listeners(Kind):
     async def _publish(self) -> None:
         client, world = Client(self.lines), self.simulation.world
         while await self.think(0.04):
+            self._encourage_skipping(await client.dial())
             message = Published(self.next_name(), world.now)
             self.published.append(message)
             message.answer = await client.ask("publish", self.channel, message.text)
             message.ended = world.now
+
+    def _encourage_skipping(self, line: Line) -> None:
+        """Often have a node try PUBLISH without the log, rightly or not, and record if it does."""
+        if line.process is not line.machine.serving:
+            return
+        row = line.machine.service.front.rows.find_at(0, "publish")
+        if not isinstance(row.function, RecordedHandler):
+            row.function = RecordedHandler(row.function, self.simulation.checks.effects)
+        row.noop_score = NOOP_SCORE_MAX if self.random.random() < 0.5 else 0
 
     async def _listen(self) -> None:
         while await self.think(0.05):
