@@ -63,6 +63,8 @@ cdef int push(lua_State* lua, object value, int protocol) except -1:
         lua_pushnumber(lua, value)
     elif kind is list:
         push_list(lua, value, protocol)
+    elif kind is Status:
+        push_named_text(lua, b"ok", str(value))
     elif kind is NativeFunction:
         push_native(lua, value)
     elif callable(value):
@@ -113,21 +115,27 @@ cdef int push_list(lua_State* lua, list items, int protocol) except -1:
     return 0
 
 
+cdef int push_named_text(lua_State* lua, const char* name, str text) except -1:
+    """Push a table such as `{ok = "OK"}`."""
+    make_room(lua)
+    lua_createtable(lua, 0, 1)
+    lua_pushstring(lua, name)
+    push_text(lua, text)
+    lua_rawset(lua, -3)
+    return 0
+
+
 cdef int push_table(lua_State* lua, object value, int protocol) except -1:
     make_room(lua)
     if isinstance(value, (list, tuple)):
         push_list(lua, list(value), protocol)
     elif protocol == PLAIN:
         push_items(lua, value.items(), protocol)
+    elif isinstance(value, ReplyError):
+        push_named_text(lua, b"err", value.wire())
     else:
         lua_createtable(lua, 0, 1)
-        if isinstance(value, Status):
-            lua_pushlstring(lua, "ok", 2)
-            push_text(lua, str(value))
-        elif isinstance(value, ReplyError):
-            lua_pushlstring(lua, "err", 3)
-            push_text(lua, value.wire())
-        elif isinstance(value, dict):
+        if isinstance(value, dict):
             lua_pushlstring(lua, "map", 3)
             push_items(lua, value.items(), protocol)
         elif isinstance(value, (set, frozenset)):  # sorted, as set order differs between nodes
