@@ -35,7 +35,7 @@ cdef class Transaction(Origin):
     cdef bint _all_have_keys
 
     cpdef bint accept(self, Connection connection, BoundCommand row, list words) except -1
-    @cython.locals(size=Py_ssize_t, nbytes=Py_ssize_t, has_price=bint)
+    @cython.locals(size=Py_ssize_t, nbytes=Py_ssize_t)
     cdef _add(self, BoundCommand row, list words)
     @cython.locals(row=BoundCommand, writes=bint, is_watched=bint)
     cdef bint _exec(self) except -1

@@ -106,7 +106,6 @@ class Transaction(Origin):
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
         if row.has_subcommands:
             _check_subcommand(row.spec, words)
-        has_price = row.has_price
         if not (row.write or row.read):
             row = self._as_read(row, words)
             self._has_data_commands_only = False
@@ -123,7 +122,7 @@ class Transaction(Origin):
         self.commands.append((row, words))
         self.nbytes = nbytes
         self.has_writes = self.has_writes or row.write
-        if has_price:
+        if row.has_price:
             self._priced += 1
 
     def _as_read(self, row: BoundCommand, words: list[str]) -> BoundCommand:

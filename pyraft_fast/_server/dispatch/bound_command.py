@@ -88,6 +88,7 @@ class BoundCommand(Signature):
         """A read that runs `function` under the name of this command."""
         row = BoundCommand(self.name, function, 1, UNLIMITED, self.failures, self.stats)
         row.read, row.offset, row.spec = True, self.offset, self.spec
+        row.has_subcommands, row.has_price = self.has_subcommands, self.has_price
         return row
 
     def failing(self, error: RaftException) -> BoundCommand:

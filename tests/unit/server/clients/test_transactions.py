@@ -13,6 +13,7 @@ import pytest
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._limits import BATCH_COMMANDS_MAX
 from pyraft_fast._server.bounds import bounds
+from pyraft_fast._server.clients import transactions
 from pyraft_fast._server.writes import propose
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
@@ -80,6 +81,17 @@ def test_a_blocking_command_does_not_hold_back_the_transaction_before_it(
     with running(tmp_path) as node, node.client() as client:
         client.send("MULTI", queued, end, "BLPOP empty 0")
         assert [client.reply() for _ in range(3)] == ["OK", "QUEUED", answer]
+
+
+def test_a_tracking_client_has_its_queued_reads_checked_too(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transactions, "TRANSACTION_STEPS_MAX", 10)
+    with running(tmp_path) as node, node.client() as client:
+        client.ask("SADD s a b c d e f g h i j", "CLIENT TRACKING ON")
+        answers = client.ask("MULTI", "XINFO NOSUCH s", "EXEC")
+        assert "unknown subcommand" in answers[1] and answers[2] == ABORTED
+        assert "too long" in client.ask("MULTI", "SUNION s s", "SUNION s s", "EXEC")[3]
 
 
 def send_in_one_turn(node: FakeNode, client: Client, *lines: str) -> None:
