@@ -156,14 +156,17 @@ cpdef Py_ssize_t warm_reads(data, Queue reads) except -1:
 
 
 cpdef warm_entry(data, list commands):
-    """Prefetch for up to AT_ONCE_MAX (offset, words) commands of an entry."""
+    """Prefetch for some (offset, words) commands of an entry."""
     cdef Sought sought
     cdef Py_ssize_t position
     cdef tuple command
     sought.count = 0
-    for position in range(min(WARM_MAX, len(commands))):
+    for position in range(len(commands)):
         command = <tuple?> <object> PyList_GET_ITEM(commands, position)
         seek(command[1], &sought)
+        if sought.count == WARM_MAX:
+            find(data, &sought, True)
+            sought.count = 0
     find(data, &sought, True)
 
 

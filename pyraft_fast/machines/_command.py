@@ -58,7 +58,7 @@ class MachineCommand:
         is_write = any(method.is_write for method in methods.values())
         if is_write:
             code = 1 + checksum([[at, lineage.releases[at].types[name]] for at in methods])
-            for spelling in self._usual_spellings():
+            for spelling in self.usual_spellings():
                 self._executor.writes[spelling] = self._switch.find
                 self._executor.codes[spelling] = code
         earlier = {version: self._handler(version) for version in methods}
@@ -69,7 +69,7 @@ class MachineCommand:
         most = 0 if is_open else max(method.most for method in methods.values())
         return [newest, "we" if is_write else "r", min(self._leasts.values()), most]
 
-    def _usual_spellings(self) -> list[str]:
+    def usual_spellings(self) -> list[str]:
         """The spellings that are found without being converted. Redis clients send capitals."""
         spellings = [self._name, *(method.pinned for method in self._methods.values())]
         if self._name.isascii():  # "straße" in capitals is another name

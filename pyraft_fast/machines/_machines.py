@@ -121,7 +121,7 @@ class Machines:
                 self.methods[name] = command.newest, command.local_name
                 self._executor.remote_names[command.remote_name] = command.remote_name
             if len(tables) == 1:
-                for spelling in (name, command.newest.pinned):
+                for spelling in command.usual_spellings():
                     self._node.store.databases.first_keys[spelling] = tables[0].data
 
     def _make(self, shape: Shape) -> Machine:

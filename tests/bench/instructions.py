@@ -29,7 +29,7 @@ SCRIPT = "return redis.call('set', KEYS[1], ARGV[1])"
 SHA = hashlib.sha1(SCRIPT.encode()).hexdigest()
 NUMBERS, UNTIL_MS = count(1), int(time.time() + 3000) * 1000
 PROGRAM = """
-from pyraft_fast import Machine, raft, write
+from pyraft_fast import Machine, raft, read, write
 
 class Notes(Machine):
     notes: dict[str, str]
@@ -38,14 +38,26 @@ class Notes(Machine):
     def put(self, key: str, value: str, number: int) -> None:
         self.notes[key] = f"{value}{number}"
 
-raise SystemExit(raft.make_default_node(machines=[Notes]).run())
+    @read
+    def has(self, key: str) -> bool:
+        return key in self.notes
+
+def put(node, words):
+    node.data[words[1]] = words[2]
+    return len(words[2])
+
+node = raft.make_default_node(machines=[Notes])
+node.worker.handler["put"] = [put, "we", 2, 2]
+raise SystemExit(node.run())
 """
 # For each workload: the commands for one key, and their replies.
 WORKLOADS = {
     "SET": (lambda key: [["SET", key, VALUE]], OK),
     "GET": (lambda key: [["GET", key]], f"${len(VALUE)}\r\n{VALUE}\r\n".encode()),
     "EVALSHA": (lambda key: [["EVALSHA", SHA, 1, key, VALUE]], OK),
+    "handler": (lambda key: [["PUT", key, VALUE]], b":%d\r\n" % len(VALUE)),
     "machine": (lambda key: [["NOTES.PUT", key, VALUE, next(NUMBERS)]], b"$-1\r\n"),
+    "machine's read": (lambda key: [["NOTES.HAS", key]], b":1\r\n"),
     "MULTI": (
         lambda key: [["MULTI"], ["SET", key, VALUE], ["EXEC"]],
         OK + b"+QUEUED\r\n*1\r\n" + OK,
@@ -103,7 +115,7 @@ def main():
         for name in WORKLOADS:
             for depth in (1, 16):
                 print(measure(process, folder, clients, name, depth), flush=True)
-        for name in ("SET", "EVALSHA", "machine"):
+        for name in ("SET", "EVALSHA", "handler", "machine"):
             print(measure(process, folder, clients[:1], name, 1), flush=True)
         listener = stack.enter_context(socket.create_connection(address))
         listener.sendall(b"HELLO 3\r\nCLIENT TRACKING ON BCAST\r\n")

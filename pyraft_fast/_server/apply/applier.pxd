@@ -75,6 +75,8 @@ cdef class Applier:
     cdef _apply_set(self, ChangeSet change_set, batches, source, dict known)
     @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list, ops=list)
     cdef _execute(self, Header head, source, dict known)
+    @cython.locals(elsewhere=dict)
+    cdef prefetch(self, list commands, store)
     cdef _apply(self, list commands, Py_ssize_t done, dict known)
     @cython.locals(position=Py_ssize_t, total=Py_ssize_t, origin=Origin, read=PiggybackedRead)
     cdef Py_ssize_t _answer(

@@ -278,7 +278,9 @@ class Applier:
                     change_set.store(position)
             else:
                 source.take(done - decoded)
-                answered = self._answer(source.take(count), done, ops, 0, known, change_set)
+                calls = source.take(count)
+                self.prefetch(calls, None)
+                answered = self._answer(calls, done, ops, 0, known, change_set)
                 check(answered == len(ops), "a command for each op", len(ops), count)
                 decoded = done + count
             done += count
@@ -291,10 +293,7 @@ class Applier:
         while True:
             if source is not None:
                 piece = source.take(AT_ONCE_MAX)
-                if len(piece) > 1:
-                    elsewhere = self._store.databases.first_keys
-                    data = elsewhere.get(piece[0][1][0]) if elsewhere else None
-                    warm_entry(self._store.data if data is None else data, piece)
+                self.prefetch(piece, self._store)
             if ops is None:
                 self._apply(piece, done, known)
             else:
@@ -304,6 +303,20 @@ class Applier:
                 break
         if ops is not None and answered < len(ops):
             check(False, "a command for each op", len(ops), done)
+
+    def prefetch(self, commands: Any, store: Store | None) -> None:
+        """Bring the keys that some commands probably use into the processor's cache.
+
+        Calls to a machine look in its table. Other commands look in `store`, if one is given.
+        """
+        if len(commands) < 2:
+            return
+        elsewhere = self._store.databases.first_keys
+        data = elsewhere.get(commands[0][1][0]) if elsewhere else None
+        if data is None and store is not None:
+            data = store.data
+        if data is not None:
+            warm_entry(data, commands)
 
     def _apply(
         self, commands: Sequence[tuple[int, Words]], done: int, known: dict[str, Any]

@@ -18,6 +18,7 @@ cdef Bounds bounds
 cdef class Reader:
     cdef public object host
     cdef object _store, _data_lock
+    cdef dict _first_keys
     cdef public Proposer proposer
     cdef public ReadQueue read_queue
     cdef public Stopwatch stopwatch

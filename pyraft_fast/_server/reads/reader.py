@@ -45,6 +45,7 @@ class Reader:
         holder: HeldReplies | None = None,
     ) -> None:  # fmt: skip
         self.host, self._store, self._data_lock = host, host.store, host.data_lock
+        self._first_keys = host.store.databases.first_keys
         self.gate = host.command_gate
         self.proposer = proposer
         self.read_queue = read_queue
@@ -148,7 +149,8 @@ class Reader:
                         self.postponed.append(origin)
                         break
                     if warm == 0:
-                        warm = warm_reads(store.data, reads)
+                        data = self._first_keys.get(row.name, store.data)
+                        warm = warm_reads(data, reads)
                     warm -= 1
                     if not row.write:
                         origin.pop_read(row)

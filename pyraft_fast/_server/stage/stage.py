@@ -390,6 +390,7 @@ class Stage:
             if may_run and len(batch.payload) <= PART_BYTES:  # which a header can hold
                 staged.newer_nid = self._rollout.newer_node(names, batch.code)
                 is_delegated = bool(staged.newer_nid) and self._rollout.has_met_unknown(names)
+        self._applier.prefetch(commands, None)
         if may_run and self._flight and self._flight[-1].is_open and self._may_share(staged):
             self._join(self._flight[-1], staged, calls)
             return True
