@@ -16,6 +16,7 @@ from pyraft_fast.machines._values.models import has_own_output, is_model, output
 from pyraft_fast.machines._values.table import Table
 
 KEPT: Final = (bytes,)  # besides None, numbers and texts, which are plain anyway
+SEQUENCES: Final = (list, tuple)
 # JSON has no words for these. Earlier releases refuse such numbers, rather than misread them.
 UNBOUNDED: Final = {"inf": b"1e999", "-inf": b"-1e999", "nan": b"1e9999"}
 
@@ -47,12 +48,16 @@ def plain(value: Any) -> Any:
 
 def replace_leaves(data: Any, kind: type, convert: Callable[[Any], Any]) -> Any:
     """Plain data in which all leaves of one class are converted, in keys too."""
+    if type(data) is kind:
+        return convert(data)
     if isinstance(data, dict):
-        pairs = replace_leaves([*data.items()], kind, convert)
-        return dict(pairs)
-    if isinstance(data, list | tuple):
+        return {
+            replace_leaves(key, kind, convert): replace_leaves(part, kind, convert)
+            for key, part in data.items()
+        }
+    if isinstance(data, SEQUENCES):
         return type(data)([replace_leaves(part, kind, convert) for part in data])
-    return convert(data) if type(data) is kind else data
+    return data
 
 
 def to_json(data: Any) -> str:

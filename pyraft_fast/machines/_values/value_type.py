@@ -166,8 +166,9 @@ class ValueType:
         True where the type also has 1. Others see a model as pydantic writes it.
         """
         kind = type(value)
-        is_plain = (kind is str or kind is int) and (kind is self.kind or self.root.fits(value))
-        if value is None or is_plain:
+        if kind is self.kind and self.is_simple:
+            return int(value) if kind is bool else value
+        if value is None or ((kind is str or kind is int) and self.root.fits(value)):
             return value
         data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
         if self.traits.may_show_bools:
