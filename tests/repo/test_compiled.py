@@ -207,18 +207,11 @@ def test_no_compiled_function_gets_its_only_argument_by_name() -> None:
     """Without `always_allow_keywords`, that is a TypeError, but only when it is compiled."""
     pairs = lone_arguments()
     assert ("data_received", "data") in pairs
-    wrong = []
-    for path, node in nodes_of(PYTHON):
-        if not isinstance(node, ast.Call) or len(node.keywords) != 1:
-            continue
-        called = ast.unparse(node.func)
-        if called == "partial":
-            called = ast.unparse(node.args[0])
-        elif node.args:
-            continue
-        if (called.rpartition(".")[2], node.keywords[0].arg) in pairs:
-            wrong.append(f"{path}:{node.lineno}")
-    assert not wrong
+    for path in PYTHON:
+        text = path.read_text()
+        calls = re.findall(r"\b(\w+)\(\s*(\w+)=", text)
+        calls += re.findall(r"partial\([\w.]*?(\w+),\s*(\w+)=", text)
+        assert not pairs.intersection(calls), path
 
 
 def test_mypyc_reads_what_compiled_modules_import() -> None:

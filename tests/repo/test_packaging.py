@@ -81,6 +81,7 @@ def test_wheel_holds_the_package_and_nothing_else(parcels: tuple[Path, Path]) ->
         assert [n for n in names if re.match(rf"pyraft_fast/_native/{extension}\..*\.so$", n)]
         assert f"pyraft_fast/_native/{extension}.pyi" in names
     shipped = (
+        "_native/_cython",
         "_native/_handlers__mypyc",
         "_raft/raft",
         "_server/dispatch/bound_command",
@@ -98,7 +99,7 @@ def test_wheel_holds_the_package_and_nothing_else(parcels: tuple[Path, Path]) ->
     assert {name for name in names if name.endswith(".lua")} == libraries
     required = re.findall(r"^Requires-Dist: ([A-Za-z0-9_-]+)[^;\n]*(?:;.*)?$", metadata, re.M)
     runtime = {r for r in required if not re.search(rf"Requires-Dist: {r}.*extra ==", metadata)}
-    expected = "aiohttp lupa msgpack msgspec prometheus-client uvloop"
+    expected = "aiohttp lupa msgpack msgspec prometheus-client tzdata uvloop"
     assert runtime == {*expected.split()}, "no client, no build tool"
 
 
