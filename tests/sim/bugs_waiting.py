@@ -41,8 +41,8 @@ MESSAGES: Final[list[Bug]] = [
         "a node that knows no leader applies messages and tells its subscribers nothing",
         (
             "_commands.data.pubsub:do_publish",
-            "= context.store.channels.publish(",
-            f"= {SERVICE}.shard.role.serving and context.store.channels.publish(",
+            "return channels.publish(",
+            f"return {SERVICE}.shard.role.serving and channels.publish(",
         ),  # tests/sim/scenarios/test_subscribing.py catches it
     ),
     bug(
