@@ -165,9 +165,12 @@ class Listeners(Kind):
                 subscription.asked,
             )
         last = len(order) if not subscription.has_ended else heard[-1] if heard else -1
+        last_begun = max((one.begun for one in self.published if one.text in texts), default=0.0)
         for message in self.published:
             is_due = type(message.answer) is int and message.begun >= subscription.confirmed
             place = places.get(message.text, -1)
+            if place < 0 and message.answer == 0 and message.ended >= last_begun:
+                place = len(order)  # it found no subscriber, perhaps because this one had ended
             self.require(
                 not is_due or message.text in texts or place > last,
                 "a subscriber gets every acknowledged message",

@@ -48,9 +48,9 @@ def _too_long_for_groups(words: Words) -> str:
 def _run_here_if_alone(context: Context, words: Words) -> object:
     """Skip the log if only this node can have subscribers, and all of those are confirmed."""
     channels: Channels = context.store.channels
-    if channels.is_only_member and channels.forward is None and len(channels.held) == 0:
-        return RUN_HERE
-    return NotImplemented
+    if not channels.is_only_member or channels.forward is not None or len(channels.held) > 0:
+        return NotImplemented
+    return RUN_HERE if channels.name_count > 0 else 0
 
 
 @COMMANDS.write(

@@ -98,6 +98,7 @@ class Channels:
         self.broadcaster: Broadcaster = DirectBroadcaster()
         self.forward: Callable[[str, str], None] | None = None  # passes a PUBLISH to other groups
         self.census: Any = None  # `Census`, where the node runs in a cluster
+        self.name_count = 0  # channels and patterns in `of`
         self._for_events = 0  # subscribed names that can match keyspace events
         # Called when `has_event_subscribers` changes.
         self.on_events: Callable[[], None] = lambda: None
@@ -107,6 +108,7 @@ class Channels:
         self.broadcaster.flush()
         if name not in self.of[kind]:
             self.of[kind][name] = {}
+            self.name_count += 1
             self._count_events(kind, name, 1)
         self.of[kind][name][listener] = None
 
@@ -119,6 +121,7 @@ class Channels:
             del listeners[listener]
             if not listeners:
                 del channels[name]
+                self.name_count -= 1
                 if self._for_events:
                     self._count_events(kind, name, -1)
 

@@ -87,6 +87,10 @@ def test_messages_skip_the_log_only_while_the_node_is_the_only_member(
 
         assert count_entries_for_messages() < 100
         assert count_entries_for_messages() == 0
+        listener.ask("RESET")
+        assert client.ask(f"{publish} news unheard") == 0
+        listener.ask(f"{subscribe} news")
+        assert count_entries_for_messages() == 0
         node.in_loop(lambda: set_members(log, VOTER, LEARNER))
         assert count_entries_for_messages() >= 100
 
