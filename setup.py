@@ -152,7 +152,7 @@ HOT = {
     "_ahead", "_borrow", "_lua", "_queues", "_quorum", "_rdb", "_resp", "_routing", "_wire",
     "applier", "bound_command", "connection", "dispatcher", "gate", "origin", "queue", "reader",
     "driver", "follower", "log", "raft", "reads", "replication", "reply_budget", "window",
-    "codecs", "_index", "runner", "engine", "script_run", "scripts", "store", "strings", "words",
+    "_index", "runner", "engine", "script_run", "scripts", "store", "strings", "words",
     "_watch", "query", "transactions", "propose",
     "_cython", "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
