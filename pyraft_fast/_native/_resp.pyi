@@ -1,7 +1,7 @@
 """RESP: bytes to commands and replies, values to bytes."""
 
 from collections.abc import Iterable
-from typing import Any, TypeAlias, final
+from typing import Any, NoReturn, TypeAlias, final
 
 from typing_extensions import Self, disjoint_base
 
@@ -50,7 +50,8 @@ class ReplyParser(_Inbox):
     def take(self, count_max: int = ..., /) -> list[Any]: ...
 
 @final
-class EncodedReply: ...
+class EncodedReply:
+    def __init__(self, *args: NoReturn, **kwargs: NoReturn) -> None: ...
 
 def encoded_reply(data: bytearray) -> EncodedReply: ...
 def encode(value: object, proto: int = 2, source: Any = None) -> bytes: ...
