@@ -319,6 +319,7 @@ class Machine:
         self.port_of_clients: Any = None  # set once the serving process accepts clients
         self.ring_bytes = simulation.shape.ring_bytes
         self.disk_delay = simulation.shape.disk_delay
+        self.disk_busy_until = 0.0
         self.fatal = ""  # why the node stopped itself
         self.wants_out = False  # it was asked to leave
         self.is_rotten = False

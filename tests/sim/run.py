@@ -350,6 +350,8 @@ class Simulation:
         Skipped where the remaining voters would not be a majority.
         """
         world, clients = self.world, self.clients
+        # A write that began on a slow disk can outlast the healing.
+        world.run(max(world.now, *(machine.disk_busy_until for machine in self.machines.values())))
         if not self.members():  # the leader is handing over to a node with a higher priority
             require(world.run(world.now + CALM_SECONDS, self.leader), "a handover ends")
         members = self.members()

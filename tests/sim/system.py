@@ -113,8 +113,11 @@ class SimWork:
         self._told_at = 0.0
 
     def _begin(self, work: Callable[[], None]) -> None:
-        low, high = self._process.machine.disk_delay
-        self._process.after(low + self._process.world.random.random() * (high - low), work)
+        machine, world = self._process.machine, self._process.world
+        low, high = machine.disk_delay
+        seconds = low + world.random.random() * (high - low)
+        machine.disk_busy_until = max(machine.disk_busy_until, world.now + seconds)
+        self._process.after(seconds, work)
 
     def _tell(self, function: Callable[..., None], *arguments: Any) -> None:
         """Report finished work after a delay, or never if the process dies first."""
