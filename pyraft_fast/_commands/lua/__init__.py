@@ -1,1 +1,1 @@
-"""Lua 5.1 for scripts: the interpreter, what scripts see in it, and how values go in and out."""
+"""Scripts and functions: their commands, the Lua 5.1 interpreter, and its sandbox."""

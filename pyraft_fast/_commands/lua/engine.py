@@ -90,7 +90,7 @@ def bytecode(name: str, source: bytes) -> bytes:
     return raw(dump(source, "=" + name)[1])
 
 
-def host_of(running: libraries.Random, too_long: bytes) -> dict[bytes, object]:
+def host_of(running: libraries.Random) -> dict[bytes, object]:
     """The sandbox's host functions and constants. Their order shapes the heap, so use no set."""
     return {
         b"sha1hex": lambda data: hashlib.sha1(data, usedforsecurity=False).hexdigest().encode(),
@@ -103,8 +103,6 @@ def host_of(running: libraries.Random, too_long: bytes) -> dict[bytes, object]:
         b"may_call": libraries.answering(partial(_may_call, running)),
         b"log": partial(_log, running),
         b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
-        b"out_of_memory": OUT_OF_MEMORY.encode(),
-        b"too_long": too_long,
         b"flags": {flag.encode(): True for flag in sorted(FLAGS)},
     }
 
@@ -124,7 +122,7 @@ class Interpreter:
     def _open(self, bytes_max: int, steps_max: int, too_long: bytes) -> None:
         """Create the state and load the sandbox."""
         self._state: Any = LuaState(bytes_max, steps_max, too_long, True, True)
-        host = host_of(self._random, too_long)
+        host = host_of(self._random)
         host[b"lua"], host[b"native"] = standard_library(), NATIVE
         parts: dict[bytes, Any] = {b"host": host}
         for name, source in SOURCES.items():

@@ -21,7 +21,7 @@ local function refuse_global(name)
   error("Script attempted to access nonexistent global variable '" .. shown(name) .. "'", 3)
 end
 
--- Each run copies its image, so that has only the globals whose names are words of the script. If
+-- Each run copies its image, so an image has only the globals that occur in the script's text. If
 -- a script computes another name, as in `redis["p" .. "call"]`, its run loads globals.lua again.
 
 local globals = {}

@@ -43,4 +43,4 @@ SCRIPTS_WHEN_FULL: Final = 7  # a full node's scripts run, until their first wri
 NEWER_CODE_WRITES: Final = 7  # nodes that know this level pass writes to newer code, at any level
 CHANGE_SETS: Final = 7  # the calls of several batches share an entry, which is applied as a whole
 EXACT_VALUES: Final = 7  # a time is stored with its offset; pydantic checks its own limits
-SMALL_IMAGES: Final = 7  # a script's heap has only what it can reach; its codecs are written in C
+SMALL_IMAGES: Final = 7  # a script's heap has only what it names; its codecs are written in C

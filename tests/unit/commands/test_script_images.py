@@ -1,4 +1,4 @@
-"""A run starts from an image that has all that its script can reach, and little else."""
+"""A run starts from an image that has what its script names, and can load the rest."""
 
 from __future__ import annotations
 

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from pyraft_fast._commands.lua.engine import (
+    OUT_OF_MEMORY,
     Interpreter,
     ReplyJournal,
     bytecode,
@@ -56,7 +57,8 @@ def double_of(data: bytes) -> float:
 
 def old_host_of(running: Random, too_long: bytes) -> dict[bytes, object]:
     """The sandbox's host functions and constants at levels 5 and 6."""
-    host = host_of(running, too_long)
+    host = host_of(running)
+    host |= {b"out_of_memory": OUT_OF_MEMORY.encode(), b"too_long": too_long}
     host |= {name.encode(): bytecode(name, source) for name, source in SOURCES.items()}
     host |= {b"double_bytes": double_bytes, b"double_of": double_of}
     host |= {b"is_isolated": True, b"json_patterns": JSON_PATTERNS}
