@@ -21,7 +21,9 @@ from pyraft_fast._commands.words import Words, raw
 from pyraft_fast._commands.words import text as word_of
 from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast._limits import (
+    ARGC_MAX,
     MIB,
+    REPLY_BYTES_MAX,
     SCRIPT_MEMORY_BYTES_MAX,
     SCRIPT_STEPS_MAX,
     SCRIPT_TEXT_BYTES_MAX,
@@ -206,6 +208,8 @@ class ReplyJournal:
         self.is_runaway = False  # the script was stopped at the step limit
         self.steps = 0  # the cost of the last command, which `call` adds to; see `costs`
         self._seed = -1
+        # The bytes of a reply are limited, and the script pays for each element.
+        self._items_max = REPLY_BYTES_MAX if level >= rules.LONG_SCRIPT_REPLIES else ARGC_MAX
 
     def call(self, words: list[str]) -> object:
         """Run a command and return its handler's result. Raises RaftException."""
@@ -245,7 +249,7 @@ class ReplyJournal:
                 raise CommandError(BAD_WORDS)
             if not words:
                 raise CommandError(NO_WORDS)
-            return as_parsed(self.call(words), protocol)
+            return as_parsed(self.call(words), protocol, self._items_max)
         except RaftException as error:
             self.steps += ERROR_STEPS
             return ReplyError(error.wire())

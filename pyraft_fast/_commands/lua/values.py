@@ -10,7 +10,7 @@ from pyraft_fast.protocol.replies import Status
 OK: Final = Status("OK")
 
 
-def as_parsed(value: object, protocol: int) -> object:
+def as_parsed(value: object, protocol: int, items_max: int) -> object:
     """A handler's result as a client would parse it. Later commands cannot change that."""
     kind = type(value)
     if kind is str or kind is int or value is None:
@@ -19,6 +19,6 @@ def as_parsed(value: object, protocol: int) -> object:
         return OK
     if kind is Status:
         return value
-    parser = ReplyParser()
+    parser = ReplyParser(items_max=items_max)
     parser.feed(encode(value, protocol))
     return parser.take()[0]

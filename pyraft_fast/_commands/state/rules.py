@@ -44,3 +44,4 @@ NEWER_CODE_WRITES: Final = 7  # nodes that know this level pass writes to newer 
 CHANGE_SETS: Final = 7  # the calls of several batches share an entry, which is applied as a whole
 EXACT_VALUES: Final = 7  # a time is stored with its offset; pydantic checks its own limits
 SMALL_IMAGES: Final = 7  # a script's heap has only what it names; its codecs are written in C
+LONG_SCRIPT_REPLIES: Final = 7  # a script can get a reply of more than 1,048,576 elements

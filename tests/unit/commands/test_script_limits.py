@@ -8,10 +8,10 @@ import pytest
 
 from pyraft_fast._commands.lua import engine
 from pyraft_fast._legacy.commands import scripts as old_scripts
-from pyraft_fast._limits import MIB
+from pyraft_fast._limits import ARGC_MAX, MIB, SCRIPT_STEPS_MAX
 from pyraft_fast.errors import CommandError, ReplyError
 from tests.unit.commands.engines import renew_engines
-from tests.unit.commands.fake_node import FakeNode
+from tests.unit.commands.fake_node import FakeNode, at_level
 
 STEPS = 500_000
 SETUP = "local s, t = ARGV[1], {} for n = 1, 5000 do t[n] = n end "
@@ -215,3 +215,15 @@ def test_comparing_long_strings_is_charged_from_level_6_on(node: FakeNode) -> No
     node.store.agree(node.store.agreement._replace(level=level))
     assert rounds(node, "if s < same then end", setup) < free / 5
     assert rounds(node, "if s < other then end", setup) > free / 2
+
+
+def test_a_script_gets_a_reply_of_any_length_from_level_7_on(monkeypatch) -> None:
+    monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", SCRIPT_STEPS_MAX)
+    renew_engines(monkeypatch)
+    node = at_level(6)
+    for _ in range(2):
+        node.run("rpush", "list", *["x"] * (ARGC_MAX // 2 + 1))
+    script = "return #redis.call('lrange', 'list', 0, -1)"
+    assert "invalid multibulk length" in str(node.ask("eval", script, "0"))
+    node.store.agree(node.store.agreement._replace(level=7))
+    assert node.run("eval", script, "0") == ARGC_MAX + 2
