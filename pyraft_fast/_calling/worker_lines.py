@@ -20,6 +20,7 @@ import select
 import socket
 import threading
 import time
+import weakref
 from collections import deque
 from collections.abc import Callable
 from itertools import count
@@ -67,6 +68,9 @@ class WorkerLine:
         self.was_read = True  # since the last sweep
         self.calls: dict[int, PendingCall] = {}
         self._socket = connection
+        # Only when the line is gone can no thread and no loop be using the descriptor. In a cycle,
+        # `__del__` could come after the socket's own finalizer, which warns.
+        weakref.finalize(self, connection.close).atexit = False
         self._pool = pool
         self._reader = FrameReader()
         self._numbers = count()
@@ -77,9 +81,6 @@ class WorkerLine:
         self._reading = threading.Lock()
         if loop is not None:
             self._in_loop(loop.add_reader, self.fd, self._on_readable)
-
-    def __del__(self) -> None:
-        self._socket.close()  # only now can no thread and no loop be using its descriptor
 
     def _in_loop(self, function: Callable[..., object], *arguments: object) -> None:
         if self.loop is asyncio._get_running_loop():
