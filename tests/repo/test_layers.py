@@ -97,7 +97,7 @@ ENTRY_POINTS = {
     "_server.web": "_server.web.server",
     "_server.zookeeper": "_server.zookeeper.server",
 }
-# What a node loads only if its settings ask for it. Lua and sharding are always loaded (law 5).
+# A node loads these only if its settings ask for them. Lua and sharding are always loaded (law 5).
 ON_DEMAND = (
     "pyraft_fast._server.relay", "pyraft_fast._server.web", "pyraft_fast._server.zookeeper",
     "pyraft_fast._server.sharding.launcher", "pyraft_fast._tools", "pyraft_fast.client",
