@@ -66,7 +66,8 @@ def _flags_of(script: str) -> Collection[str]:
     if not script.startswith("#!"):
         return ()
     end = script.find("\n")
-    engine, _, options = (script[2:] if end < 0 else script[2:end]).partition(" ")
+    line = script[2:] if end < 0 else script[2:end]
+    engine, _, options = line.partition(" ")
     if engine != "lua":
         raise CommandError(f"Unexpected engine in script shebang: #!{engine}")
     flags: set[str] = set()
@@ -79,12 +80,6 @@ def _flags_of(script: str) -> Collection[str]:
     if not flags <= FLAGS:
         raise CommandError(f"Unexpected flag in script shebang: {min(flags - FLAGS)}")
     return flags
-
-
-def _check(context: Context, sha: str, script: str) -> None:
-    """Raise CommandError unless a script is valid."""
-    _flags_of(script)
-    _engine(context.store.level).check(sha, script)
 
 
 def _run(
@@ -140,7 +135,9 @@ def run(
 
 def _index_of(store: Store) -> int:
     """The index of the log entry that is being applied, which database 0 knows."""
-    return (store.databases.enter(0) if store.number else store).version
+    if store.number:
+        store = store.databases.enter(0)
+    return store.version
 
 
 def _begin_logged(store: Store, sha: str, function: str | None) -> None:
@@ -155,8 +152,11 @@ def _begin_logged(store: Store, sha: str, function: str | None) -> None:
     store.outcome.subject = subject
 
 
-def _keep(context: Context, sha: str, script: str) -> None:
-    scripts = context.store.scripts
+def _load(store: Store, sha: str, script: str) -> None:
+    """Keep a script for EVALSHA. Raises CommandError if it is invalid or too long."""
+    _flags_of(script)
+    _engine(store.level).check(sha, script)
+    scripts = store.scripts
     if sha in scripts:
         return
     size = len(script)
@@ -174,8 +174,7 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
     sha = sha_of(script)
     if sha not in context.store.scripts:
-        _check(context, sha, script)
-        _keep(context, sha, script)
+        _load(context.store, sha, script)
     return _run(context, sha, script, words, user, may_write=True)
 
 
@@ -235,8 +234,7 @@ def do_script(context: Context, words: Words) -> Reply:
     if name == "LOAD" and count == 3:
         script = str(words[2])
         sha = sha_of(script)
-        _check(context, sha, script)
-        _keep(context, sha, script)
+        _load(context.store, sha, script)
         return sha
     if name == "EXISTS" and count >= 3:
         return [int(str(sha).lower() in scripts) for sha in words[2:]]
