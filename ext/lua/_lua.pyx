@@ -134,10 +134,12 @@ cdef class LuaState:
 
     cpdef restore(self, bytes image):
         """Go back to an image that this state has saved."""
+        if image is None:
+            raise TypeError("an image is bytes")
         restore_heap(&self.bounds.heap, image)
         self.bounds.used = self.bounds.heap.head.used
         self.bounds.steps_left = self.steps_max
-        self.bounds.meters_comparisons = True
+        self.bounds.meters_comparisons = True  # for a library, which is loaded without `begin`
 
     def clear(self):
         """Free the memory that a script took. Only `restore` or `run` may follow."""
