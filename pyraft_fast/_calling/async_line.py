@@ -41,6 +41,7 @@ class AsyncLine(asyncio.BufferedProtocol):
         self.is_open = True
         self.is_packed = False  # see `expect_packed`
         self._silence = silence  # seconds to wait for a pending reply; 0 means forever
+        self._patient_until = 0.0  # see `allow_silence`
         self._parser = ReplyParser(text=True)
         self._waiting: deque[Receiver] = deque()
         self._last_contact = 0.0  # when data last arrived, or when waiting began
@@ -79,7 +80,7 @@ class AsyncLine(asyncio.BufferedProtocol):
         if not self.is_open:
             raise ConnectionResetError("the connection is closed")
         if not self._waiting:
-            self._last_contact = self._loop.time()
+            self._last_contact = self._patient_until = self._loop.time()
             if self._timer is None and self._silence:
                 self._timer = self._loop.call_later(self._silence, self._check_silence)
         self._waiting += answers
@@ -88,6 +89,10 @@ class AsyncLine(asyncio.BufferedProtocol):
         self._out.append(data)
         if len(self._out) >= GATHERED_MAX:
             self._write()
+
+    def allow_silence(self, seconds: float) -> None:
+        """Wait at least this long for the replies that are pending now."""
+        self._patient_until = max(self._patient_until, self._loop.time() + seconds)
 
     def _write(self) -> None:
         data, self._out = b"".join(self._out), []
@@ -99,11 +104,11 @@ class AsyncLine(asyncio.BufferedProtocol):
         self._timer = None
         if not self._waiting:
             return
-        left = self._last_contact + self._silence - self._loop.time()
+        left = max(self._last_contact + self._silence, self._patient_until) - self._loop.time()
         if left <= 0:
-            self.close(f"no answer within {self._silence:g} s")
+            self.close(f"no answer within {self._silence:g} s", TimeoutError)
         else:
-            self._timer = self._loop.call_later(left, self._check_silence)
+            self._timer = self._loop.call_later(min(left, self._silence), self._check_silence)
 
     def finish(self) -> None:
         """Close the connection once all pending replies have arrived."""
@@ -111,7 +116,11 @@ class AsyncLine(asyncio.BufferedProtocol):
         if not self._waiting:
             self.close()
 
-    def close(self, why: str = "the connection was closed by the client") -> None:
+    def close(
+        self,
+        why: str = "the connection was closed by the client",
+        error: type[OSError] = ConnectionResetError,
+    ) -> None:
         """Close the connection now and fail all pending replies."""
         self.is_open = False
         if self._timer is not None:
@@ -122,7 +131,7 @@ class AsyncLine(asyncio.BufferedProtocol):
         while self._waiting:
             answer = self._waiting.popleft()
             if not answer.done():
-                answer.set_exception(ConnectionResetError(why))
+                answer.set_exception(error(why))
                 answer.exception()  # mark it as retrieved: the caller may be gone
 
     # Called by the event loop

@@ -211,6 +211,8 @@ class ClusterSender(Sender):
         try:
             frame = call.operation.frame(time.monotonic(), line.is_packed)
             line.send(frame, Attempt(call, line.is_packed))
+            if call.operation.is_slow:
+                line.allow_silence(call.operation.left(time.monotonic()))
         except (OSError, RaftException, TypeError) as error:
             call.failed(error)
 

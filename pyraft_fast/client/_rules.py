@@ -252,7 +252,7 @@ LineKey: TypeAlias = tuple[ClusterState, bool]  # a connection's group, and if i
 class ClusterOperation(Operation):
     """One command of a client. Each attempt sets `member` to the one that it goes to."""
 
-    __slots__ = ("_cluster", "_group", "_moved", "_redirection", "member", "slot")
+    __slots__ = ("_cluster", "_group", "_moved", "_redirection", "is_slow", "member", "slot")
 
     def __init__(
         self, cluster: ClusterState, words: Sequence[Any], kind: CommandKind, now: float,
@@ -262,6 +262,7 @@ class ClusterOperation(Operation):
         Operation.__init__(self, sessions, cluster.clock, words, kind, now, seconds)
         self.member = cluster.current
         self.slot: int | None = None
+        self.is_slow = False  # its next attempts may be silent until the timeout; see `failed`
         self._cluster = self._group = cluster
         self._moved: ReplyError | None = None  # from a cluster that was not known to have groups
         self._redirection: Moved | None = None  # the last one that a node has answered with
@@ -314,6 +315,18 @@ class ClusterOperation(Operation):
         self.slot, self._redirection = self._cluster.map.moved(str(moved)), moved
         return moved
 
+    def failed(
+        self, error: BaseException, now: float, is_lost: bool = False, has_no_node: bool = False
+    ) -> float | BaseException:
+        """See `Operation`. A read leaves a silent member only once.
+
+        The next member has just answered a greeting. If it falls silent too, the read itself is
+        slow. A read of 7 s would otherwise be given up after 5 s, and run again and again.
+        """
+        if is_lost and isinstance(error, TimeoutError):
+            self.is_slow = self.kind.is_read and not self.kind.waits
+        return Operation.failed(self, error, now, is_lost, has_no_node)
+
     def pause_after(self, error: BaseException, now: float, is_lost: bool = False) -> float:
         """Like `failed`, but the caller's error is raised."""
         outcome = self.failed(error, now, is_lost)
@@ -344,6 +357,11 @@ class ClusterOperation(Operation):
             error: RaftException = Uncertain(
                 f"{self.name} was not answered within {seconds}: it may have happened{never} (the "
                 f"last try, at {self.member}: {what})"
+            )
+        elif self.is_slow:
+            error = self._refusal(
+                f"{self.name} was not answered within {seconds} ({self.member}: {what}); if it "
+                "takes that long, give the client a longer `timeout` and `silence`"
             )
         else:
             error = self._refusal(

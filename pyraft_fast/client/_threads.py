@@ -170,7 +170,8 @@ class Client(BaseClient):
         operation.member = line.member
         try:
             now = time.monotonic()
-            line.limit(min(self.silence, operation.left(now)))
+            left = operation.left(now)
+            line.limit(left if operation.is_slow else min(self.silence, left))
             line.send(operation.frame(now, line.is_packed))
             reply = self._receive(group, line, operation)
         except OSError as error:

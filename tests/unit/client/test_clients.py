@@ -186,6 +186,22 @@ def test_a_blocked_call_may_outlast_the_silence_timeout(scene: Scene) -> None:
             client.close()
 
 
+def test_a_read_that_outlasts_the_silence_timeout_is_sent_again_only_once(scene: Scene) -> None:
+    runs = []
+
+    def do_report(node: Any, words: Any) -> str:
+        runs.append(words)
+        time.sleep(float(words[1]))  # the report's work
+        return "done"
+
+    scene.node.worker.handler["report"] = [do_report, "r", 1, 1]
+    client = scene.client(silence=0.3, timeout=20)
+    assert client.command("REPORT", 0.5) == "done"
+    assert len(runs) <= 2
+    with pytest.raises(ClusterDown, match="a longer `timeout` and `silence`"):
+        client.command("REPORT", 1.2, timeout=0.8)
+
+
 def test_a_blocked_call_gets_an_element_whose_reply_was_lost(scene: Scene) -> None:
     client, other = scene.client(silence=0.5), scene.client()
     lost: list[bytes] = []
