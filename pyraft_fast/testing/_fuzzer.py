@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable
 from functools import partial
 from itertools import chain
 from typing import Annotated, Any, Final, get_origin
 
-from hypothesis import HealthCheck, Phase, Verbosity, given, seed, settings
+from hypothesis import HealthCheck, Phase, Verbosity, find, given, seed, settings
 from hypothesis import strategies as st
+from hypothesis.errors import NoSuchExample, Unsatisfiable
 
 from pyraft_fast.errors import CommandError, HandlerError, RaftException
 from pyraft_fast.machines._classes.machine import Machine
@@ -97,6 +99,8 @@ def fuzz(
     """
     __tracebackhide__ = True
     Cluster(*machines).close()  # report an invalid machine directly
+    for machine in machines:
+        _warn_of_commands_without_arguments(machine, values or {})
     failed: list[tuple[list[Step], BaseException]] = []
 
     def try_steps(steps: list[Step]) -> None:
@@ -133,6 +137,21 @@ def fuzz(
             raise
         steps, error = failed[-1]  # hypothesis ends with the shortest
         raise Fails(f"{reason_of(error)}\n\n{test_of(steps)}") from cause_of(error)
+
+
+def _warn_of_commands_without_arguments(machine: type[Machine], own: Own) -> None:
+    """A command whose checks refuse all generated arguments would pass without having run."""
+    options = settings(derandomize=True, database=None, phases=(Phase.generate,))
+    for name, method in shape_of(machine).methods.items():
+        try:
+            find(_calls(machine, name, method, own), lambda call: True, settings=options)
+        except (NoSuchExample, Unsatisfiable):
+            warnings.warn(
+                f"fuzz found no valid arguments for {machine.__name__}.{name}, so it does not try "
+                "that command; give some by the name of a parameter or field, as in "
+                "values={'iban': st.just(...)}",
+                stacklevel=3,
+            )
 
 
 def _try(run: Callable[[], Any], raises: tuple[type[BaseException], ...]) -> Any:

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from enum import Enum
 from typing import Any, NamedTuple
 
-import msgspec
-
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.records import slots_of
 from pyraft_fast.testing._cluster import Cluster
 
 
@@ -66,9 +66,12 @@ def code_of(value: Any) -> str:
     kind = type(value)
     if isinstance(value, Enum):
         return f"{kind.__name__}.{value.name}"
-    if dataclasses.is_dataclass(value) or isinstance(value, msgspec.Struct):
-        given = (f"{name}={code_of(getattr(value, name))}" for name in fields_of(kind))
-        return f"{kind.__name__}({', '.join(given)})"
+    if models.is_record(kind):
+        arguments = [
+            f"{keyword}={code_of(getattr(value, name))}"
+            for name, keyword in keywords_of(kind).items()
+        ]
+        return f"{kind.__name__}({', '.join(arguments)})"
     if kind is dict:
         return "{" + ", ".join(f"{code_of(k)}: {code_of(v)}" for k, v in value.items()) + "}"
     parts = ", ".join(map(code_of, value)) if kind in (list, set, tuple) else ""
@@ -81,11 +84,18 @@ def code_of(value: Any) -> str:
     return repr(value)
 
 
-def fields_of(kind: type) -> list[str]:
-    """The constructor fields of a dataclass or struct."""
-    if dataclasses.is_dataclass(kind):
-        return [field.name for field in dataclasses.fields(kind) if field.init]
-    return [field.name for field in msgspec.structs.fields(kind)]
+def keywords_of(cls: Any) -> dict[str, str]:
+    """The fields that a record's constructor takes, each with its keyword."""
+    if hasattr(cls, "__attrs_attrs__"):
+        return {field.name: field.alias for field in cls.__attrs_attrs__ if field.init}
+    if dataclasses.is_dataclass(cls):
+        keywords = {field.name: field.name for field in dataclasses.fields(cls) if field.init}
+    else:
+        keywords = {field.name: field.name for field in slots_of(cls)}
+    for name, declared in models.fields_of(cls).items():
+        if isinstance(declared.validation_alias, str):
+            keywords[name] = declared.validation_alias
+    return keywords
 
 
 def test_of(steps: Iterable[Step]) -> str:

@@ -5,10 +5,10 @@ There are few distinct values, so that commands interact: one adds the order tha
 
 from __future__ import annotations
 
-import dataclasses
 import datetime as dt
 import types
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from enum import Enum
 from typing import (
@@ -20,17 +20,22 @@ from typing import (
     Union,
     get_args,
     get_origin,
-    get_type_hints,
 )
 from uuid import UUID
 
 import msgspec
 from hypothesis import strategies as st
 
+from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.constraints import annotate, bounds_of, check_of
+from pyraft_fast.machines._values.records import hints_of, slots_of, underlying
+from pyraft_fast.testing._steps import keywords_of
+
 Strategy: TypeAlias = "st.SearchStrategy[Any]"
 Own: TypeAlias = Mapping[Any, Strategy]  # the test's overrides, by type or parameter name
 DAY: Final = dt.datetime(2026, 1, 1, tzinfo=dt.timezone.utc)
 SIZE_MAX: Final = 3  # elements per container
+TEXTS: Final = ("a", "a@example.com", "b@example.com", "https://example.com/", "192.0.2.1")
 
 
 def _of(*some: Any) -> Strategy:
@@ -59,10 +64,11 @@ PLAIN[Any] = st.one_of(PLAIN[str], PLAIN[int], st.none())
 def values_of(kind: Any, own: Own = PLAIN) -> Strategy:
     """Values of an annotated type."""
     origin, parts = get_origin(kind), get_args(kind)
-    if kind in own or kind in PLAIN:
-        return own[kind] if kind in own else PLAIN[kind]
+    with suppress(TypeError):  # the metadata of an annotation need not be hashable
+        if kind in own or kind in PLAIN:
+            return own[kind] if kind in own else PLAIN[kind]
     if origin is Annotated:
-        return _limited(kind, parts[0], own)
+        return _limited(parts[0], parts[1:], own)
     if origin is Literal:
         return st.sampled_from(parts)
     if origin in (Union, types.UnionType):
@@ -79,50 +85,78 @@ def values_of(kind: Any, own: Own = PLAIN) -> Strategy:
         return st.dictionaries(names, items, max_size=SIZE_MAX)
     if isinstance(kind, type) and issubclass(kind, Enum):
         return st.sampled_from([*kind])
-    if dataclasses.is_dataclass(kind) or (
-        isinstance(kind, type) and issubclass(kind, msgspec.Struct)
-    ):
-        return st.deferred(lambda: _built(kind, own))  # it may have fields of its own type
+    if models.is_record(origin or kind):
+        return st.deferred(lambda: _records(kind, own))  # it may have fields of its own type
+    if underlying(kind) is not kind:
+        return values_of(underlying(kind), own)
+    if models.standard_type(kind) is not None:
+        return values_of(models.standard_type(kind), own)
+    if models.is_custom(kind):
+        return _parsed(kind)
     return st.from_type(kind)
 
 
-def _built(kind: Any, own: Own) -> Strategy:
-    """Instances of a dataclass or struct. Fields with a default are sometimes overridden."""
-    hints = get_type_hints(kind, include_extras=True)
-    if dataclasses.is_dataclass(kind):
-        missing = dataclasses.MISSING
-        known = [
-            (field.name, field.default is missing is field.default_factory)
-            for field in dataclasses.fields(kind) if field.init
-        ]  # fmt: skip
-    else:
-        known = [(field.name, field.required) for field in msgspec.structs.fields(kind)]
-    needed = {name: own.get(name, values_of(hints[name], own)) for name, is_needed in known
-              if is_needed}  # fmt: skip
-    others = {name: own.get(name, values_of(hints[name], own)) for name, is_needed in known
-              if not is_needed}  # fmt: skip
-    fields = st.fixed_dictionaries(needed, optional=others)
-    return fields.map(lambda given: kind(**given))
+def _records(kind: Any, own: Own) -> Strategy:
+    """Instances of a class with fields. Those with a default are sometimes overridden."""
+    cls = get_origin(kind) or kind
+    hints, keywords = hints_of(kind), keywords_of(cls)
+    for name, declared in models.fields_of(cls).items():
+        if declared.metadata:
+            hints[name] = annotate(declared.annotation, declared.metadata)
+    required: dict[str, Strategy] = {}
+    optional: dict[str, Strategy] = {}
+    for field in slots_of(cls):
+        if field.name not in keywords:
+            continue
+        arguments = required if field.is_required else optional
+        if field.name in own:
+            arguments[keywords[field.name]] = own[field.name]
+        else:
+            arguments[keywords[field.name]] = values_of(hints[field.name], own)
+
+    def construct(arguments: dict[str, Any]) -> Any:
+        try:
+            return cls(**arguments)
+        except ValueError:  # a validator's, so no caller could pass this record
+            return None
+
+    records = st.fixed_dictionaries(required, optional=optional).map(construct)
+    return records.filter(lambda record: record is not None)
 
 
-def _limited(kind: Any, plain: Any, own: Own) -> Strategy:
-    """Values that satisfy the constraints in `msgspec.Meta`."""
-    metas = [meta for meta in get_args(kind)[1:] if isinstance(meta, msgspec.Meta)]
-    found = values_of(plain, own)
-    if plain is int and metas:
-        least = [meta.ge for meta in metas if meta.ge is not None]
-        least += [meta.gt + 1 for meta in metas if meta.gt is not None]
-        most = [meta.le for meta in metas if meta.le is not None]
-        most += [meta.lt - 1 for meta in metas if meta.lt is not None]
-        found |= st.integers(*(limit if limit is None else int(limit) for limit in (
-            max(least, default=None), min(most, default=None)
-        )))  # fmt: skip
+def _parsed(kind: Any) -> Strategy:
+    """Values of a type that pydantic makes from text, such as `HttpUrl`."""
+    adapter, values = models.adapter(kind), []
+    for text in TEXTS:
+        with suppress(ValueError):
+            values.append(adapter.validate_python(text))
+    return _of(*values) if values else st.from_type(kind)
+
+
+def _limited(plain: Any, notes: Sequence[Any], own: Own) -> Strategy:
+    """Values that satisfy the constraints of msgspec or pydantic, including those at the bounds."""
+    values = values_of(plain, own)
+    check = check_of(plain, notes, is_argument=False)
+    if check is None:
+        return values
+    bounds = bounds_of(notes)
+    if plain in (int, float, Decimal):
+        ends = [bounds[name] for name in ("ge", "gt", "le", "lt") if name in bounds]
+        ends = [Decimal(str(end)) if plain is Decimal else plain(end) for end in ends]
+        values |= st.one_of([_of(end, end + 1, end - 1) for end in ends])
+    elif plain is str and "pattern" in bounds:
+        values |= st.from_regex(bounds["pattern"], fullmatch=True)
+    elif plain is str and "min_length" in bounds:
+        values |= _of(*(letter * bounds["min_length"] for letter in "ab"))
+    elif get_origin(plain) is list and "min_length" in bounds:
+        size = bounds["min_length"]
+        values |= st.lists(values_of(get_args(plain)[0], own), min_size=size, max_size=size)
 
     def fits(value: Any) -> bool:
         try:
-            msgspec.convert(msgspec.to_builtins(value), kind, strict=False)
-        except msgspec.ValidationError:
+            check(value)
+        except (ValueError, msgspec.ValidationError):
             return False
         return True
 
-    return found.filter(fits)
+    return values.filter(fits)

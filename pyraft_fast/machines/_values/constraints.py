@@ -46,6 +46,11 @@ def check_of(
     return partial(_all, checks, default) if checks else None
 
 
+def bounds_of(metadata: Iterable[Any]) -> dict[str, Any]:
+    """The limits in an annotation's metadata, such as `{"ge": 1}`."""
+    return {limit.name: limit.bound for limit in _limits(list(_flattened(metadata)), None)}
+
+
 def _limits(notes: list[Any], regex_engine: str | None) -> list[Limit]:
     limits: list[Limit] = []
     of_pydantic: dict[str, Limit] = {}  # a later one replaces an earlier one of the same name

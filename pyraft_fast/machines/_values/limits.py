@@ -52,7 +52,7 @@ class Limit:
     """One limit. With a `regex_engine`, pydantic judges it, and otherwise Python's operators."""
 
     def __init__(self, name: str, bound: Any, regex_engine: str | None = None) -> None:
-        self._name, self._bound, self._regex_engine = name, bound, regex_engine
+        self.name, self.bound, self._regex_engine = name, bound, regex_engine
         self._operator, self._wanted = RULES[name]
         self._tests: dict[type, Callable[[Any], Any]] = {}  # by the class of the value
 
@@ -64,18 +64,18 @@ class Limit:
         if test is None:
             test = self._tests[type(value)] = self._test_for(type(value))
         if not test(value):
-            raise ValidationError(f"expected {self._wanted.format(self._bound)}")
+            raise ValidationError(f"expected {self._wanted.format(self.bound)}")
         return value
 
     def _test_for(self, kind: type) -> Callable[[Any], Any]:
         """pydantic sees only the standard class, so that none of the program's validators runs."""
         standard = next((cls for cls in LIMITED_CLASSES if issubclass(kind, cls)), None)
-        if self._regex_engine is not None and standard is not None and self._name != "tz":
+        if self._regex_engine is not None and standard is not None and self.name != "tz":
             import pydantic
             import pydantic_core
 
             config: Any = {"regex_engine": self._regex_engine, "allow_inf_nan": True}
-            hint: Any = Annotated[standard, pydantic.Field(**{self._name: self._bound})]
+            hint: Any = Annotated[standard, pydantic.Field(**{self.name: self.bound})]
             with suppress(pydantic_core.SchemaError):  # as for an int in a float with `gt=0.5`
                 return pydantic.TypeAdapter(hint, config=config).validator.isinstance_python
-        return lambda value: self._operator(value, self._bound)
+        return lambda value: self._operator(value, self.bound)

@@ -9,11 +9,14 @@ from decimal import Decimal
 from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
+import attrs
 import msgspec
+import pydantic
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyraft_fast import Machine, write
 from pyraft_fast.testing import Cluster, Fails, commands, fuzz
 from pyraft_fast.testing._steps import Step, code_of
 from pyraft_fast.testing._values import values_of
@@ -118,6 +121,67 @@ def test_every_type_of_arguments_has_values(kind: Any) -> None:
         assert msgspec.convert(plain, kind, strict=False) == value
 
     look()
+
+
+@attrs.define
+class Coupon:
+    _code: str
+
+
+class Payment(pydantic.BaseModel):
+    amount: Decimal
+    tip: Decimal = pydantic.Field(gt=5000, decimal_places=2)
+    card: str = pydantic.Field(pattern="^[0-9]{4}$", alias="cardNumber")
+    name: str = pydantic.Field(min_length=8)
+    kinds: list[Kind] = pydantic.Field(min_length=5)
+    receipt: pydantic.HttpUrl
+    at: pydantic.AwareDatetime
+
+    @pydantic.field_validator("amount")
+    @classmethod
+    def is_not_negative(cls, amount):
+        if amount < 0:
+            raise ValueError("negative")
+        return amount
+
+
+class Till(Machine):
+    payments: list[Payment]
+
+    @write
+    def pay(self, payment: Payment, coupon: Coupon) -> None:
+        self.payments.append(payment)
+        assert payment.amount != Decimal("1.10")
+
+
+def test_models_get_valid_values_and_are_shown_as_code_that_runs() -> None:
+    with pytest.raises(Fails) as failed:
+        fuzz(Till, steps_max=3)
+    names = {**globals(), "HttpUrl": pydantic.HttpUrl, "datetime": dt}
+    exec(str(failed.value).rpartition("\n\n")[2], names)
+    with Cluster(Till) as cluster, pytest.raises(AssertionError, match=r"1\.10"):
+        names["test_again"](cluster)
+
+
+class Account(msgspec.Struct):
+    iban: str
+
+    def __post_init__(self):
+        if self.iban != "DE02":
+            raise ValueError("wrong check digits")
+
+
+class Bank(Machine):
+    @write
+    def open(self, account: Account) -> None:
+        raise RuntimeError("it has run")
+
+
+def test_a_command_without_valid_arguments_is_reported() -> None:
+    with pytest.warns(UserWarning, match=r"no valid arguments for Bank\.open"):
+        fuzz(Bank, examples=1)
+    with pytest.raises(Fails, match="it has run"):
+        fuzz(Bank, values={"iban": st.just("DE02")}, steps_max=3)
 
 
 def test_values_are_shown_as_code() -> None:
