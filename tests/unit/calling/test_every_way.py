@@ -20,7 +20,7 @@ from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import CommandError, HandlerError
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import WAIT_SECONDS, free_port
-from tests.support.samples import sample
+from tests.support.samples import examples
 from tests.unit.client.ways import second_worker
 from tests.unit.machines.programs import kinds, scope
 from tests.unit.server.fake import eventually
@@ -137,7 +137,7 @@ def draw_echoes(count):
     return names["Echoes"], values
 
 
-Echoes, VALUES = draw_echoes(len(sample(25, range(150))))
+Echoes, VALUES = draw_echoes(examples(150))
 MACHINES = [Blog, Echoes]
 
 
