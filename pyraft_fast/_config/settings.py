@@ -398,6 +398,15 @@ class Settings:
         lambda ends: f"{ends[0]}-{ends[1]}",
         default=(300, 600),
     )
+    failover_wait_seconds: int = _setting(
+        "--failover-wait SECONDS",
+        "let commands wait this much longer than 2.5 s before they fail, so that they outlast an "
+        "election with a long --election-ms; raise the timeouts of your clients by as much",
+        number(0, 3600, "seconds"),
+        "raft-failover-wait",
+        changes=True,
+        default=0,
+    )
     log_max: int | None = _setting(
         "--log-max N",
         "take a snapshot every N commands. The nodes of a cluster start one after another, "

@@ -111,6 +111,7 @@ class Shape:
             "election_ms": rng.choice(elections),
             "reads": rng.choice((reads, "lease")),
             "priority": rng.choice((0, 1, 1, 1, 2)),
+            "failover_wait_seconds": rng.choice((0, 0, 0, 1)),
         }
 
 

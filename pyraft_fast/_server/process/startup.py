@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import math
 import os
 import socket
 from collections.abc import Iterator
@@ -11,7 +12,7 @@ from typing import Any, Final
 
 from pyraft_fast._config.address import ANYWHERE, OPTIONAL, is_loopback
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._limits import BULK_BYTES_MAX, MIB
+from pyraft_fast._limits import BULK_BYTES_MAX, LEADERLESS_SECONDS_MAX, MIB
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import is_in_use
 from pyraft_fast._storage.snapshot import remove_leftovers
@@ -54,7 +55,7 @@ def clean_folder(folder: str, nid: str) -> None:
 
 def doubts(settings: Settings) -> list[str]:
     """Return warnings about settings that work but are probably mistakes. Raises StartError."""
-    warnings = _doubts_about_address(settings)
+    warnings = _doubts_about_address(settings) + _doubts_about_failovers(settings)
     if settings.clients_allowed < settings.clients_max != Settings.clients_max:
         warnings.append(
             f"the limit of open files lowers maxclients from {settings.clients_max:,} to "
@@ -106,6 +107,18 @@ def _refuse_swapped(settings: Settings, found: list[str]) -> None:
                 f"none of node {nid}. If folders were swapped, give each node its own; if node "
                 f"{nid} is to start without data, give it an empty folder"
             )
+
+
+def _doubts_about_failovers(settings: Settings) -> list[str]:
+    """Commands do not wait longer unasked, since Redis clients resend a write that takes long."""
+    failover_seconds = 2 * settings.election_ms[1] / 1000  # the first vote may be split
+    needed_seconds = math.ceil(failover_seconds - LEADERLESS_SECONDS_MAX)
+    if settings.failover_wait_seconds >= needed_seconds:
+        return []
+    return [
+        "with this --election-ms, commands may fail before a dead leader is replaced; add "
+        f"--failover-wait {needed_seconds}, and raise the timeouts of your clients by as much"
+    ]
 
 
 def _doubts_about_address(settings: Settings) -> list[str]:

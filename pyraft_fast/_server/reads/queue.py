@@ -249,14 +249,14 @@ class ReadQueue:
         for group in (*self._asked.values(), *behind, self.linearizable.open, self.lease.open):
             group.deadline = deadline
 
-    def sweep(self, now: float) -> None:
+    def sweep(self, now: float, grace_seconds: float = 0.0) -> None:
         """Fail overdue reads. Unlike writes, they cannot take effect later."""
         # While there is a leader an open group is asked for at the end of the turn.
         late = now if self.serving else now + ANSWER_SECONDS - GATHER_SECONDS
         for level in (self.linearizable, self.lease):
             if level.open.origins and level.open.deadline <= late:
                 self._held.append(level.take())  # later reads get a deadline of their own
-        now = timeout_clock(now, self.serving)
+        now = timeout_clock(now - grace_seconds, self.serving)
         groups = [group for group in self._asked.values() if group.deadline <= now]
         for group in groups:
             del self._asked[group.context]

@@ -6,6 +6,7 @@ import asyncio
 from functools import partial
 from typing import Any, Final, Protocol
 
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.deferred_call import DeferredCall
@@ -52,10 +53,11 @@ class Housekeeping:
     """Tells the parts that time has passed. Loop thread only. `arm` asks for a `sweep`."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, parts: TimedParts, takeover: Takeover,
-        repair: Repair, arm: DeferredCall,
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, parts: TimedParts,
+        takeover: Takeover, repair: Repair, arm: DeferredCall,
     ) -> None:  # fmt: skip
         self._host, self._loop, self._parts = host, loop, parts
+        self._settings = settings
         self._takeover, self._repair, self.arm = takeover, repair, arm
         self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
         self._swept_index = 0
@@ -77,12 +79,13 @@ class Housekeeping:
         # Answers that arrived while the loop was held up may not have been read yet.
         polled_at = self.arm.asked_at if was_held_up else now
         self._takeover.sweep()
-        parts.proposer.sweep(now)
-        parts.read_queue.sweep(now)
-        requests.sweep(polled_at)
+        grace_seconds = self._settings.failover_wait_seconds
+        parts.proposer.sweep(now - grace_seconds)
+        parts.read_queue.sweep(now, grace_seconds)
+        requests.sweep(polled_at - grace_seconds)
         parts.reader.sweep(now)
         parts.turn.settle()
-        held = parts.guard.sweep(polled_at) or parts.state.is_loading
+        held = parts.guard.sweep(polled_at - grace_seconds) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
             self.arm()
 

@@ -7,8 +7,10 @@ from statistics import median
 
 import pytest
 
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import MIB
 from pyraft_fast._raft.work import UNKNOWN_SETTINGS
+from pyraft_fast._server.process.startup import _doubts_about_failovers
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load
@@ -179,3 +181,33 @@ def test_a_follower_too_far_for_leases_is_named_with_a_timeout_that_works() -> N
         for _ in range(50):
             assert client.send("get", "k").seconds < 0.002
             cluster.run(0.013)
+
+
+def errors_in_a_distant_failover(seed: int, **flags: object) -> list[str]:
+    with Cluster(seed=seed, **flags) as cluster:
+        spread(cluster, 0.15)
+        survivors = cluster.followers()
+        cluster.kill(cluster.leader())
+        replies = [
+            cluster.client(node).send(name, "n") for node in survivors for name in ("incr", "get")
+        ]
+        return [reply.error for reply in replies if reply.error]
+
+
+@pytest.mark.parametrize("seed", sample(1, range(1, 9)))
+def test_commands_outlast_a_slow_election_once_the_warning_is_followed(seed: int) -> None:
+    flags = {"election_ms": (1500, 3000)}
+    assert errors_in_a_distant_failover(seed, **flags)
+    (warning,) = _doubts_about_failovers(Settings("1", "127.0.0.1:5010", **flags))
+    flags["failover_wait_seconds"] = int(re.search(r"--failover-wait (\d+)", warning)[1])
+    assert not _doubts_about_failovers(Settings("1", "127.0.0.1:5010", **flags))
+    assert not errors_in_a_distant_failover(seed, **flags)
+
+
+def test_the_failover_wait_ends() -> None:
+    with Cluster(failover_wait_seconds=2) as cluster:
+        node = cluster.follower()
+        cluster.kill(*cluster.others(node))
+        for reply in [cluster.client(node).send(name, "n") for name in ("incr", "get")]:
+            assert reply.error.startswith(("UNCERTAIN", "CLUSTERDOWN"))
+            assert 3.0 < reply.seconds <= 4.5
