@@ -45,8 +45,13 @@ class StartupAccess:
         self.close()
 
     def begin(self) -> None:
-        """The node starts: use the saved copy, if it belongs to this cluster."""
-        cluster, self._grace_until = self._link.cluster, self._loop.time() + GRACE_SECONDS
+        """The node has loaded its own snapshot. Until now, `allows` has refused everything."""
+        self._grace_until = self._loop.time() + GRACE_SECONDS
+        self.use_copy()
+
+    def use_copy(self) -> None:
+        """Go by the saved copy of the users, if it belongs to this cluster."""
+        cluster = self._link.cluster
         match None if self._availability.is_current else read_small(self._path, self._disk):
             case [saved, dict(rules)] if saved == cluster:
                 self.has_copy = True

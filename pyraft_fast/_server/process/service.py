@@ -42,6 +42,7 @@ from pyraft_fast._server.stage.timers import TimerDriver
 from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain, is_fatal
 from pyraft_fast.future import Future
 
+QUIET_LOAD_SECONDS: Final = 0.5  # clients of a node that loads for longer get LOADING
 STATUS_SECONDS: Final = 1.0
 
 
@@ -110,7 +111,7 @@ class NodeService:
         self._stop: ShutdownSequence | None = None
 
     def start(self, listener: socket.socket, others: Sequence[socket.socket] = ()) -> None:
-        """Start consensus. The listeners accept clients once the data are loaded."""
+        """Start consensus. Clients are served once the data are loaded."""
         self._listener, self._others = listener, others
         self.loop.set_exception_handler(self._unhandled)
         for name in self.shard.rows.hidden():
@@ -160,14 +161,8 @@ class NodeService:
     def open(self) -> None:
         """The data are loaded for the first time, so clients may connect."""
         self.startup_access.begin()
-        try:
-            self.ports = Ports(
-                self.loop, self.front, self.settings, self._listener, self._others,
-                self.system.make_client_port,
-            )  # fmt: skip
-        except ConfigError as error:  # a file has changed since the node began to start
-            self.state.fail(str(error), 1)
-        else:
+        self._open_ports()
+        if self.ports is not None:
             if self.worker_port is not None:
                 listener, admits = self.worker_port
                 connect = partial(
@@ -176,6 +171,29 @@ class NodeService:
                 self.ports.add(self.system.make_client_port(self.loop, listener, connect))
             self.state.started.set(True)
         self.refresh_status()
+
+    def _open_ports(self) -> None:
+        if self.ports is not None:
+            return
+        try:
+            self.ports = Ports(
+                self.loop, self.front, self.settings, self._listener, self._others,
+                self.system.make_client_port,
+            )  # fmt: skip
+        except ConfigError as error:  # a file has changed since the node began to start
+            self.state.fail(str(error), 1)
+
+    def _open_while_loading(self) -> None:
+        """Accept clients during a long first load, so that they get LOADING.
+
+        In the kernel's queue, a write would outlast its client's timeout, and then run after all.
+        A connection gets its user when it is accepted, so this needs the copy of the users.
+        """
+        if self.state.started.done() or self.state.is_ending():
+            return
+        self.startup_access.use_copy()
+        if self.startup_access.has_copy:
+            self._open_ports()
 
     def role_changed(self) -> None:
         if (self.shard.role.role == REMOVED) != self._is_removed:
@@ -224,6 +242,8 @@ class NodeService:
         close_all(self.host, out)
 
     def entries_skipped(self) -> None:
+        if not self.state.started.done():
+            self.loop.call_later(QUIET_LOAD_SECONDS, self._open_while_loading)
         self.grouping.loads += 1
         close_all(self.host, "this node loads a snapshot and skips the messages before it")
 

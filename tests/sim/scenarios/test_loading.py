@@ -52,3 +52,25 @@ def test_a_node_says_that_it_has_no_room_for_the_snapshot() -> None:
         assert "no room for the leader's snapshot" in node.info["unready"]
         node.disk.disarm()
         cluster.wait_ready(node)
+
+
+def test_clients_get_loading_while_a_node_loads_its_own_snapshot(monkeypatch) -> None:
+    with Cluster(1) as cluster:
+        (node,), admin = cluster.nodes, cluster.client()
+        admin.call("mset", *range(400))
+        admin.call("acl", "setuser", "default", "resetpass", ">secret")
+        admin.call("checkpoint")
+        cluster.run(2)
+        cluster.kill(node)
+        for change in slow_loads(2.0):
+            monkeypatch.setattr(*change)
+        cluster.start(node)
+        cluster.run_until(lambda: node.service and node.service.ports)
+        client = cluster.client(node)
+        for words in (("incr", "n"), ("info",)):
+            assert client.send(*words).error.startswith("LOADING")
+        assert not node.service.state.started.done()
+        cluster.wait_ready(node)
+        assert client.send("get", "n").error.startswith("NOAUTH")
+        client.call("auth", "secret")
+        assert client.call("mget", "n", 0) == [None, "1"]
