@@ -192,7 +192,10 @@ class NodeHistory(History):
         if size < len(data):
             self.ended = f"{segment.path} is cut off after {size} of {len(data)} bytes"
         elif segment is self._segments[-1] and offset < self._synced:
-            self.ended = f"{segment.path} is damaged at offset {offset}: {lost_tail(self._synced)}"
+            self.ended = (
+                f"{segment.path} is incomplete from offset {offset} on: {lost_tail(self._synced)}. "
+                "That is normal in a copy of a running node; otherwise the file is damaged"
+            )
         elif group is not None:
             self.ended = (
                 f"{segment.path} is incomplete from offset {offset} on, which is normal after a "
