@@ -59,20 +59,34 @@ FIRST_HEADER = "cold_paths.h"  # includes Python.h
 INCLUDES = ["-include", FIRST_HEADER, "-include", "old_glibc.h"]
 # Python's own flags ask for debug information: five times the size, a quarter more time to build.
 FLAGS = ["-g0", "-Iext/include", *INCLUDES]
+# Call Python's functions directly instead of through a stub, which saves a jump in each call.
+FLAGS += ["-fno-plt"] if sys.platform == "linux" else []
 # The code that sets up a module is long and runs once, so it is not worth optimizing.
 ONCE = "RUNS_ONCE"  # see cold_paths.h
 FLAGS += [f"-DCYTHON_SMALL_CODE={ONCE}"]
 TOP_LEVEL = re.compile(r"^char CPyDef_\w*__top_level__\(void\) \{", re.MULTILINE)  # mypyc's
 # The lines with which a Cython function releases its temporary values after an exception.
 CLEANUP = re.compile(r"(?m)^ *__pyx_L\d+_(?:except_)?error:;\n(?: *__Pyx_XDECREF\(.*\n)+")
-# Code that was Python mostly calls the interpreter, so these passes of GCC find nothing to improve.
+# `nonecheck` tests `self` at each use in a declared method, although its caller has done that.
+SELF_CHECK = re.compile(
+    r"if \(unlikely\(\(\(PyObject \*\)__pyx_v_self\) == Py_None\)\) \{\n"
+    r" *PyErr_Format\(PyExc_AttributeError.*\n *__PYX_ERR.*\n *\}"
+)
+# Code that was Python mostly calls the interpreter, so these passes of GCC find little to improve.
 IDLE_PASSES = (
-    "dse", "gcse", "if-conversion2", "ipa-icf", "ipa-modref", "ipa-pure-const", "ipa-reference",
-    "ipa-sra", "move-loop-invariants", "optimize-strlen", "rerun-cse-after-loop", "schedule-insns2",
-    "store-merging", "tree-bit-ccp", "tree-dse", "tree-loop-optimize", "tree-pta", "tree-reassoc",
-    "tree-slsr", "tree-vectorize",
+    "code-hoisting", "combine-stack-adjustments", "compare-elim", "cprop-registers", "crossjumping",
+    "cse-follow-jumps", "dce", "dse", "expensive-optimizations", "forward-propagate", "gcse",
+    "if-conversion", "if-conversion2", "ipa-icf", "ipa-modref", "ipa-pure-const", "ipa-reference",
+    "ipa-sra", "ipa-vrp", "move-loop-invariants", "optimize-strlen", "rerun-cse-after-loop",
+    "schedule-insns2", "split-wide-types", "ssa-backprop", "ssa-phiopt", "store-merging",
+    "thread-jumps", "tree-bit-ccp", "tree-ch", "tree-copy-prop", "tree-dse", "tree-loop-optimize",
+    "tree-phiprop", "tree-pta", "tree-reassoc", "tree-sink", "tree-slsr", "tree-sra",
+    "tree-tail-merge", "tree-vectorize", "tree-vrp",
 )  # fmt: skip
 FEWER_PASSES = [f"-fno-{name}" for name in IDLE_PASSES]
+# By default, Cython asks for its helpers to be inlined at every use, and adds code to each call
+# that takes bound methods apart. Together that is a sixth of the compile time.
+LESS_INLINE_CODE = ["-DCYTHON_INLINE=", "-DCYTHON_UNPACK_METHODS=0"]
 # Cython's own helper functions are compiled once, into this module, instead of into every module.
 CYTHON_HELPERS = "pyraft_fast._native._cython"
 # A module that has public functions overrides `binding` and `always_allow_keywords` in its first
@@ -195,9 +209,8 @@ def hot_path() -> list[Extension]:
     if SANITIZERS:
         for module in native:
             module.extra_link_args += [*SANITIZERS, *OWN_UBSAN]
-    typed = [
-        extension(path.replace("/", "."), [f"{path}.py"], python_code_flags()) for path in TYPED
-    ]
+    flags = [*python_code_flags(), *LESS_INLINE_CODE]
+    typed = [extension(path.replace("/", "."), [f"{path}.py"], flags) for path in TYPED]
     helpers = extension(CYTHON_HELPERS, [], [])
     return translated(native, EXT_DIRECTIVES) + translated([*typed, helpers], TYPED_DIRECTIVES)
 
@@ -219,18 +232,18 @@ def translated(extensions: list[Extension], directives: dict[str, Any]) -> list[
     for module in extensions:
         # Set only now, or Cython would list them in the C file, and a new one would miss the cache.
         module.depends = SHARED
-        shorten_cleanup(Path(module.sources[0]))
+        shorten(Path(module.sources[0]))
     return extensions
 
 
-def shorten_cleanup(path: Path) -> None:
-    """Make error paths release values with a call, which compiles faster than the inline code."""
+def shorten(path: Path) -> None:
+    """Drop needless checks, and make error paths release values with a call instead of inline."""
 
     def with_calls(lines: re.Match[str]) -> str:
         return lines[0].replace("__Pyx_XDECREF(", "Py_DecRef((PyObject *)")
 
     code = path.read_text(encoding="utf-8")
-    shorter = CLEANUP.sub(with_calls, code)
+    shorter = CLEANUP.sub(with_calls, SELF_CHECK.sub("", code))
     if shorter != code:
         path.write_text(shorter, encoding="utf-8")
 
