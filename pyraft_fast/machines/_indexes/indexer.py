@@ -152,6 +152,16 @@ class Indexer(View):
                 value = self.table.form.fetch(self.table.form.keep(value))
         return self.indexed_part(value)
 
+    def entries_of_object(self, order: Entries, name: str, value: Any) -> list[bytes]:
+        """The entries of a command's own object, which may hold what storing it would convert."""
+        try:
+            return self.entries_from(order, name, self.indexed_part_of_copy(value))
+        except TypeError:  # as for a number of numpy
+            if is_replayed_below(self.table.transaction, EXACT_QUERIES):
+                raise
+        part = self.part_of_stored(name, self.table.form.keep(value))
+        return self.entries_from(order, name, part)
+
     def part_of_stored(self, name: str, stored: Any) -> Any:
         """The indexed part of a stored value, or `...` if that cannot be read."""
         if self._kept and name in self._kept and self._indexed[name] is stored:

@@ -82,8 +82,9 @@ class OwnChanges:
         table, indexer = self._table, self._indexer
         layer.removed.discard(name)
         if name in table.held:
-            part = indexer.indexed_part_of_copy(table.held[name])
-        elif table.changes.get(name) is not None:
+            self._put(order, layer, name, indexer.entries_of_object(order, name, table.held[name]))
+            return
+        if table.changes.get(name) is not None:
             part = indexer.part_of_stored(name, table.changes[name])
         elif name not in table.changes and table.was_there(name):  # a change was taken back
             layer.drop(name)

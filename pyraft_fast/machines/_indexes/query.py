@@ -6,11 +6,14 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._commands.state.rules import EXACT_QUERIES
+from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._native._index import SortedEntries, name_in, sort_key
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._indexes.entries import count_equal, read_cursor, write_cursor
 from pyraft_fast.machines._indexes.layers import TOP, EntrySet, rest_of, take
 from pyraft_fast.machines._indexes.own_changes import OwnChanges, OwnLayer
+from pyraft_fast.machines._values.leaves import standard
 
 if TYPE_CHECKING:
     from pyraft_fast.machines._indexes.indexer import Entries, Indexer
@@ -76,19 +79,24 @@ class Query:
             if part != part:
                 raise CommandError("NaN cannot be a bound of an index")
             _, _, convert, kept = steps[at]
-            key = sort_key(part if type(part) in kept else convert(part))
+            key = sort_key(part if type(part) in kept else self._standard(convert(part)))
             if key[0] != kinds[at] and part is not None:
                 return None
             prefix += key
         return prefix
+
+    def _standard(self, bound: Any) -> Any:
+        """Turn a number of numpy into Python's."""
+        if is_replayed_below(self._table.transaction, EXACT_QUERIES):
+            return bound
+        return standard(bound)
 
     def _use_assigned(self, assigned: Any) -> None:
         """Sort the items of an ordinary dict. It reports no changes, so each query does that."""
         indexer, entries = self._indexer, SortedEntries()
         self._assigned = {self._table.name_of(key): value for key, value in assigned.items()}
         for name, value in self._assigned.items():
-            part = indexer.indexed_part_of_copy(value)
-            for entry in indexer.entries_from(self._order, name, part):
+            for entry in indexer.entries_of_object(self._order, name, value):
                 entries.add(entry)
         self._source = entries
 

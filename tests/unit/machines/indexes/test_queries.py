@@ -7,6 +7,7 @@ from ipaddress import IPv4Address
 from pathlib import PurePosixPath
 from typing import Any, Literal
 
+import numpy
 import pytest
 
 from pyraft_fast import Index
@@ -142,3 +143,23 @@ def test_an_item_with_an_unknown_label_is_not_among_those_with_a_known_one():
     assert run(lambda m: (m.by["am"].keys(), m.by.get("pm"))) == ([0, 2], None)
     with pytest.raises(TryAgain):
         run(lambda m: m.by.keys(low="am"))
+
+
+@pytest.mark.parametrize("number", [numpy.int64, numpy.uint8, numpy.float32, numpy.bool_])
+def test_a_number_of_numpy_finds_what_the_plain_number_finds(number):
+    row = make_dataclass("Row", [("size", type(number(1).item()))])
+    run = filled([row(number(0)), row(number(1))], by=Index("t", "size"))
+    assert run(lambda m: m.by[number(1)].keys()) == [1]
+    assert run(lambda m: m.by.count(low=number(0), high=number(1))) == 2
+
+    def add_and_ask(m):
+        m.t[2] = row(number(1))
+        return m.by[number(1)].keys()
+
+    assert run(add_and_ask) == [1, 2]
+
+
+def test_an_older_log_still_refuses_a_number_of_numpy_as_a_bound():
+    run = Bench(machine({"t": dict[int, int]}, {"by": Index("t")}), level=4)
+    with pytest.raises(TypeError, match="no place in an index"):
+        run(lambda m: m.by.count(low=numpy.int64(1)))
