@@ -24,6 +24,7 @@ from pyraft_fast._calling.failures import OURS
 from pyraft_fast._calling.sessions import ClientSession, ClusterClock, Sessions
 from pyraft_fast.errors import SURELY_NOT, ClusterDown, RaftException, TooLate, Uncertain
 from pyraft_fast.machines._classes.shape import Method
+from pyraft_fast.protocol.replies import IN_PROCESS
 
 TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
 SILENCE_SECONDS: Final = 5.0  # a healthy node replies within half of this
@@ -107,6 +108,10 @@ class Operation:
         """Begin the timeout anew. It does not run while a command is blocked on a healthy node."""
         self.deadline = now + self._seconds
 
+    def count_from(self, moment: float) -> None:
+        """Like `goes_on`, for a moment that may lie before the command was made."""
+        self.deadline = max(self.deadline, moment + self._seconds)
+
     def end(self) -> None:
         """Release the command's session."""
         session, self._session = self._session, None
@@ -175,9 +180,12 @@ class Operation:
 
     def _explained(self, error: BaseException) -> BaseException:
         """A final error. If the attempts have used up a write's time, it says what they got."""
-        if type(error) is TooLate and self._last_error is not None:
-            return TooLate(f"{error}; the attempt before it got: {self._last_error}")
-        return error
+        if type(error) is not TooLate:
+            return error
+        text = f"{self.name}: {error}".replace(IN_PROCESS, "")
+        if self._last_error is not None:
+            text += f"; the attempt before it got: {self._last_error}"
+        return TooLate(text)
 
     def timed_out(self, is_in_flight: bool = False) -> RaftException:
         """The error when the time is up."""

@@ -16,7 +16,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._calling.operation import Operation
 from pyraft_fast._calling.timers import LoopClock
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import TryAgain, Unavailable
 from pyraft_fast.future import Future
 
 UNDER_WAY_MAX: Final = 1000  # calls in flight that need a place; further ones queue
@@ -85,7 +85,7 @@ class PendingCall(Future):
         """End the attempts, and give the caller this answer or error."""
         self.carrier = None
         self.operation.end()
-        self._sender.ended(self)
+        self._sender.ended(self, value)
         self.set(value)
 
     def time_out(self) -> None:
@@ -129,6 +129,7 @@ class Sender:
         self._lock = threading.Lock()
         self._places = UNDER_WAY_MAX
         self._queue: deque[PendingCall] = deque()
+        self._answered_at = -inf  # when the queue last moved because a call got its answer
 
     def send(self, call: PendingCall) -> None:
         """Make an attempt, which ends with the call's `finish` or `failed`."""
@@ -149,7 +150,7 @@ class Sender:
             self._queue.append(call)
         return False
 
-    def ended(self, call: PendingCall) -> None:
+    def ended(self, call: PendingCall, value: Any) -> None:
         """Forget a call, and give its place to the next one."""
         self.calls.pop(call, None)
         self._limited.pop(call, None)
@@ -160,8 +161,15 @@ class Sender:
                 self._places += 1
                 return
             following = self._queue.popleft()
+        if not isinstance(value, Unavailable):
+            self._answered_at = self.clock.time()
+        self._extend(following)
         following.is_queued = False
         self._leave_queue(following)
+
+    def _extend(self, call: PendingCall) -> None:
+        """A queued call's timeout counts from the last answer ahead of it (law 6)."""
+        call.operation.count_from(self._answered_at)
 
     def _leave_queue(self, call: PendingCall) -> None:
         self.send_later(call, 0.0)
@@ -185,6 +193,8 @@ class Sender:
         now = max(self.clock.time(), armed_at)
         calls = list(self._limited)
         for call in calls:
+            if call.is_queued:
+                self._extend(call)
             if call.operation.deadline > now:
                 earliest = min(earliest, call.operation.deadline)
             else:

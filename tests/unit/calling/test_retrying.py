@@ -217,6 +217,26 @@ def test_writes_share_a_bounded_number_of_sessions(monkeypatch: pytest.MonkeyPat
         assert len(cluster.node.store.databases.enter("sessions").data) == 3
 
 
+def test_time_in_a_moving_queue_does_not_count(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pending, "UNDER_WAY_MAX", 1)
+    with Cluster(Counter) as cluster:
+        began = cluster.node._sender.clock.time()
+        calls = [cluster.node.retrying(0.02)[Counter].up() for _ in range(100)]
+        assert [call.get() for call in calls] == [*range(1, 101)]
+        assert cluster.node._sender.clock.time() - began > 0.04
+
+
+def test_a_whole_queue_times_out_at_once_in_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pending, "UNDER_WAY_MAX", 1)
+    with Cluster(Counter) as cluster, cluster.cut(2, 3):
+        calls = [cluster.node.retrying(5)[Counter].up() for _ in range(10)]
+        cluster.pass_time(5.5)
+        for call in calls:
+            assert call.done()
+            with pytest.raises(Unavailable):
+                call.get()
+
+
 @pytest.mark.parametrize("timeout", [0, -1, None, "5", float("nan"), float("inf")])
 def test_a_wrong_timeout_is_refused(cluster: Cluster, timeout: Any) -> None:
     with pytest.raises(ConfigError, match="a timeout is"):
