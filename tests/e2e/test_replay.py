@@ -130,7 +130,9 @@ def test_an_earlier_version_runs_what_the_log_means(shop: Shop) -> None:
     doubled = PROGRAM.replace("RATE = 100", "RATE = 200")
     path = shop.folder.parent / "versions.py"
     path.write_text(doubled.replace("def price(", stated))
-    assert shop.replay("--program", f"{path}{FLAGS}").returncode == 0
+    done = shop.replay("--program", f"{path}{FLAGS}")
+    assert done.returncode == 0
+    assert "the new version of price" in done.stdout.partition("Not compared:")[2]
     path.write_text(path.read_text().replace("str(int(words[2]))\n", "words[1]\n"))
     assert shop.replay("--program", f"{path}{FLAGS}").returncode == 1
 

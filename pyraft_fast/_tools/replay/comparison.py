@@ -166,11 +166,17 @@ def with_program(past: NodeHistory, before: str, after: str) -> Verdict:
 
 def _check_ran(verdict: Verdict) -> None:
     """Raise ConfigError if there was nothing to replay."""
-    if not verdict.summary["commands"]:
+    if verdict.summary["commands"]:
+        return
+    if verdict.summary["goes_on"]:
         raise ConfigError(
-            f"there is no command in the log after entry {verdict.place.index}, where the replay "
-            f"starts: {COPY}"
+            "the newest snapshot is older than all commands in the log: compare with the original "
+            "program (--before), or have the node write a snapshot (RAFT SNAPSHOT)"
         )
+    raise ConfigError(
+        f"there is no command in the log after entry {verdict.place.index}, where the replay "
+        f"starts: {COPY}"
+    )
 
 
 @contextmanager

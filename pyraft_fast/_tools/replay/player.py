@@ -66,6 +66,15 @@ class _ReplayApplier(Applier):
         """The logged commands whose code has changed since they were written."""
         return sorted(self._versions.accepted.keys() & self._versions.used.keys())
 
+    def superseded(self) -> list[str]:
+        """The logged commands of which the program has a newer version than the log."""
+        offers = self._versions.mine.offers
+        return [
+            key
+            for key, version in sorted(self._versions.used.items())
+            if any(meaning.version > version for meaning in offers.get(key, ()))
+        ]
+
     def find_row(self, offset: int, words: Any) -> Any:
         """Look up a row as a node does, with a stand-in for unknown commands."""
         if offset == SYSTEM_OFFSET:
@@ -191,6 +200,7 @@ class Player(Engine):
             "missing": dict(applier.missing),
             "failures": applier.failures,
             "changed": applier.changed(),
+            "superseded": applier.superseded(),
             "repairs": repairs,
             "has_results": bool(applier.results.state_id),
             "goes_on": goes_on,

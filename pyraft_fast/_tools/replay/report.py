@@ -57,6 +57,8 @@ def _left_out(verdict: Verdict) -> Iterator[str]:
         yield "answers, and what was overwritten later: not in any file; --before compares them"
     if summary["has_results"]:
         yield "writes of machines: the log holds their results, so their code did not run"
+    for name in summary["superseded"]:
+        yield f"the new version of {name}: logged commands run with the version that they had"
     if summary["goes_on"]:
         yield f"entries after {summary['index']}: no snapshot holds them yet; --before runs them"
     if summary["ended"]:
