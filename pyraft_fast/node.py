@@ -31,6 +31,7 @@ from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
+from pyraft_fast._commands.state.handler_warnings import TUPLE_ARGUMENT
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._node.context_manager import NodeContextManager
@@ -316,6 +317,7 @@ class RaftNode(NodeContextManager):
 
         Returns its value or raises its error. With `async_run`, returns a Future instead.
         """
+        self._warn_of_tuples(cmd, worker_offset)
         future = self.engine.submit(cmd, worker_offset, not async_run)
         return future if async_run else future.get(REQUEST_SECONDS)
 
@@ -334,7 +336,20 @@ class RaftNode(NodeContextManager):
 
     def request_async(self, *cmd: Any) -> Future:
         """Run a command; the Future can be waited for, awaited, or given a callback."""
+        self._warn_of_tuples(cmd, 0)
         return self.engine.submit(cmd)
+
+    def _warn_of_tuples(self, words: Any, offset: int) -> None:
+        """The log has one type for lists and tuples. A machine restores its declared types."""
+        if not isinstance(words, (list, tuple)) or tuple not in map(type, words):
+            return
+        worker, name = self.worker_map.get(offset), str(words[0]).lower()
+        if worker is None or name in self.machines.methods:
+            return
+        spec = worker.table.resolve(name)
+        if spec is not None and spec.logged:
+            position = [*map(type, words)].index(tuple)
+            self.store.databases.warnings.warn(name, TUPLE_ARGUMENT, position)
 
     def request_change(self, op: str, nid: str, addr: str = "") -> Future:
         """Change the membership: op is add, observe, remove, promote, demote or address."""

@@ -46,7 +46,7 @@ from pyraft_fast.testing._nodes import become, handlers_of, stand_in
 from pyraft_fast.testing._programs import NotFound, ProgramCode
 from pyraft_fast.testing._replay import play
 from pyraft_fast.testing._replica import InProcessReplica
-from pyraft_fast.testing._replies import Reply
+from pyraft_fast.testing._replies import Reply, warn_if_unsendable
 from pyraft_fast.testing._report import Differs, text_of
 from pyraft_fast.testing._timeline import BEGINNING, Timeline
 
@@ -128,9 +128,14 @@ class Cluster:
         return Later(self)
 
     def command(self, *words: Any) -> Any:
-        """Run a command as a client would send it, and return its answer or raise its error."""
+        """Run a command as `node.request` does, and return its answer or raise its error.
+
+        Warns if the answer cannot be sent to a client.
+        """
         __tracebackhide__ = True
-        return answer_of(self._submit(words))
+        answer = answer_of(self._submit(words))
+        warn_if_unsendable(words[0], answer)
+        return answer
 
     def _call(self, words: list[Any]) -> Future:
         return self.leader.node.machines.submit_pinned(self._submit, words)

@@ -4,12 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import math
+import re
+import warnings
 from collections.abc import Generator, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.blocking import PendingRead
+from pyraft_fast._native._resp import encode
 from pyraft_fast._server.clients.waiters import Waiter
 from pyraft_fast.future import Future
+
+UNSENDABLE: Final = re.compile(rb"returned an? (\w+), which has no RESP form")
+
+
+def warn_if_unsendable(command: object, answer: object) -> None:
+    """A test gets any object that a handler returns, where a real client would get an error."""
+    if match := UNSENDABLE.search(encode(answer, 3)):
+        warnings.warn(
+            f"{command} answers with a {match[1].decode()}, so a real client would get an error "
+            "after it has run; return numbers, strings, lists and dicts",
+            stacklevel=3,
+        )
 
 
 class Time(Protocol):

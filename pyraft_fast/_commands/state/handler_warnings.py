@@ -28,6 +28,14 @@ KEPT_CHANGES: Final = (
     "raised {0} after it had changed data, and those changes were kept. Check first and then "
     "change, or return the error instead of raising it if the changes are meant to stay"
 )
+STRIPPED_VALUE: Final = (
+    "put a value that cannot be stored into a large container. Only that value was removed, so "
+    "check what is left around it: {0}"
+)
+TUPLE_ARGUMENT: Final = (
+    "was called with a tuple, which a write gets as a list. Pass a list, and write "
+    "tuple(words[{0}]) in the handler if it needs one"
+)
 INNER_WRITE: Final = (
     "sent the write {0!r} to its own node, which refused it. In a handler with the flags 'we', "
     "write node.get_handler_func({0!r})(node, [{0!r}, ...])"

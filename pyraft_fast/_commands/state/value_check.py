@@ -21,7 +21,11 @@ from typing import Any, Final
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.copies import copied, copy_other
-from pyraft_fast._commands.state.handler_warnings import DROPPED_EXPIRY, KEPT_CHANGES
+from pyraft_fast._commands.state.handler_warnings import (
+    DROPPED_EXPIRY,
+    KEPT_CHANGES,
+    STRIPPED_VALUE,
+)
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.words import raw, text
@@ -109,6 +113,8 @@ class ValueChecker:
             if held is None or all(map(storable, held if isinstance(held, tuple) else [held])):
                 reason = reason or fault_of(key, data[key])
                 put_back(data[key], held, stored)
+                if not storable(data[key]):
+                    self._store.databases.warnings.warn(self.handler, STRIPPED_VALUE, reason)
                 strip(data[key], 0, () if self._store.level >= rules.CUT_CYCLES else None)
         if reason:
             raise TypeError(reason)

@@ -24,6 +24,7 @@ class Purpose:
         self.is_text = "text" in rules  # from a Redis client, so no hook has run yet
         self.is_answer = "answer" in rules
         self.is_shown = "shown" in rules  # to a Redis client, as pydantic writes a model
+        self.is_returned = "returned" in rules  # to a Python caller, who expects the same value
         self.is_local = "local" in rules  # to a caller in this process, who can share leaves
         self.is_converted = "converted" in rules  # parts of the value may be data already
         self.is_probe = "probe" in rules  # it ends before the first default factory would run
@@ -76,7 +77,7 @@ NEW_ARGUMENT: Final = Purpose("call", "argument", "zones", "limits")
 NEW_TEXT: Final = Purpose("call", "argument", "zones", "limits", "text")
 INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
 ANSWER: Final = Purpose("answer")
-RETURN: Final = Purpose("answer", "zones")
+RETURN: Final = Purpose("answer", "zones", "returned")
 RECEIVE: Final = Purpose("answer", "zones", "stored")  # an answer in its stored form
-HAND_OVER: Final = Purpose("answer", "zones", "local")
+HAND_OVER: Final = Purpose("answer", "zones", "returned", "local")
 SHOW: Final = Purpose("answer", "shown")

@@ -253,7 +253,9 @@ class Anything(Scalar):
         return data
 
     def _warn_unless_plain(self, value: Any, purpose: Purpose) -> None:
-        if not (self.warns and purpose.warns) or value is None:
+        if not (self.warns and (purpose.warns or purpose.is_returned)) or value is None:
+            return
+        if purpose.is_returned and type(value) is tuple:  # `return a, b` is unpacked all the same
             return
         if isinstance(value, datetime) and value.tzinfo is not None and purpose.is_stored:
             if leaves.has_named_zone(value):  # msgpack has a type for the instant alone

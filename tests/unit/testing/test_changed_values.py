@@ -1,0 +1,85 @@
+"""A value that changes on its way to or from a command is reported."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+
+import pytest
+
+from pyraft_fast import Machine, read, write
+from pyraft_fast.errors import HandlerError
+from pyraft_fast.testing import Cluster
+
+PRICE = Decimal("9.50")
+
+
+class Till(Machine):
+    @read
+    def total(self):
+        return PRICE
+
+    @write
+    def pay(self) -> dict:
+        return {"total": PRICE}
+
+    @write
+    def declared(self) -> dict[str, Decimal]:
+        return {"total": PRICE}
+
+    @read
+    def pair(self):
+        return 1, "a"
+
+
+def kind(node, words):
+    return type(words[1]).__name__
+
+
+def price(node, words):
+    return {"total": PRICE}
+
+
+def fill(node, words):
+    node.data["history"] = [{"amount": 1} for _ in range(words[1])]
+
+
+def note(node, words):
+    node.data["history"].append({"customer": 1, "amount": PRICE})
+
+
+@pytest.fixture
+def shop():
+    handlers = {handler.__name__: [handler, "we", 0, 1] for handler in (kind, price, fill, note)}
+    with Cluster(Till, handlers={**handlers, "look": [kind, "r", 1, 1]}, nodes=1) as cluster:
+        yield cluster
+
+
+def test_an_answer_that_loses_its_type_is_logged(shop, caplog):
+    assert shop[Till].declared() == {"total": PRICE}
+    assert [*shop[Till].pair()] == [1, "a"]
+    assert "plain data" not in caplog.text
+    assert (shop[Till].total(), shop[Till].pay()) == ("9.50", {"total": "9.50"})
+    first, second = (line for line in caplog.messages if "a Decimal is" in line)
+    assert "total" in first and "pay" in second
+
+
+def test_a_tuple_that_becomes_a_list_is_logged(shop, caplog):
+    assert shop.node.request("look", (1, 2)) == "tuple"
+    assert shop.node.request("kind", [1, 2]) == "list"
+    assert "tuple" not in caplog.text
+    assert shop.node.request("kind", (1, 2)) == "list"
+    assert "tuple(words[1])" in caplog.text
+
+
+def test_a_test_is_warned_of_an_answer_that_no_client_can_get(shop):
+    with pytest.warns(UserWarning, match="price answers with a Decimal"):
+        assert shop.command("price") == {"total": PRICE}
+
+
+@pytest.mark.parametrize(("size", "is_left"), [(5, False), (200, True)])
+def test_the_rest_of_a_refused_record_is_logged_if_it_stays(shop, caplog, size, is_left):
+    shop.command("fill", size)
+    with pytest.raises(HandlerError, match="Decimal cannot be stored"):
+        shop.command("note")
+    assert len(shop.node.data["history"]) == size + is_left
+    assert ("Only that value was removed" in caplog.text) == is_left
