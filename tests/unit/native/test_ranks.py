@@ -354,6 +354,7 @@ def test_a_sorted_set_without_memory_keeps_both_halves_alike(member: str, size: 
 
 @pytest.mark.skipif(sys.version_info >= (3, 12), reason="collects between instructions only")
 @pytest.mark.parametrize("name", ["split", "spliced", "moved and split", "popped"])
+@in_own_process  # another thread could collect the ghost before the change begins
 def test_a_finalizer_in_the_middle_of_a_change_may_look_but_not_change(name: str) -> None:
     size, change = CHANGES[name]
     ranks, after, seen = full(size), full(size), []

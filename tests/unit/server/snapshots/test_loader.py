@@ -13,6 +13,7 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._commands.state.codes import LIST, PLAIN
 from pyraft_fast._native import _entry
 from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.shard import turn
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast.errors import Loading, Uncertain
@@ -54,6 +55,7 @@ def may_end(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
         yield from slices
 
     monkeypatch.setattr(loader, "SLICE_SECONDS", 0.0)
+    monkeypatch.setattr(turn, "SLICE_SECONDS", 60.0)  # one drain reaches the snapshot, however slow
     monkeypatch.setattr(Applier, "load", slow)
     return event
 
