@@ -153,7 +153,7 @@ class Memory:
         else:
             more = (
                 "writes of its own clients are refused, but it still has to apply those of other "
-                "nodes. Raise its maxmemory to that of the others, or delete data"
+                "nodes. Delete data, or raise maxmemory; it should be the same on all nodes"
             )
         now = self._loop.time()
         if now - self._warned_at.get(more, -WARN_AGAIN_SECONDS) >= WARN_AGAIN_SECONDS:

@@ -709,15 +709,23 @@ class Proposer:
             if not unsent:
                 sent = up_to_last(batch.deadline <= now for batch in self._sent)
         self._give_up_sent(sent)
-        why = self.why_held() if unsent else ""
-        kind, why = (TryAgain, why) if why else (ClusterDown, "no leader is known or reachable")
-        error = kind(f"{why}; the command was not executed")
+        error = self._unsent_error(self.why_held() if unsent else "")
         for _ in range(unsent):
             self._refuse(self._next_unsent().ops, error)
         if is_open_late:
             self._refuse(self._fresh().ops, error)
         if self._unsent.size or self.open.ops or self.full:
             self._schedule()
+
+    def _unsent_error(self, why_held: str) -> RaftException:
+        """The error for writes whose time was up before they could be sent."""
+        if why_held:
+            return TryAgain(f"{why_held}; the command was not executed")
+        if self.serving:
+            return ClusterDown(
+                "earlier writes have not reached a majority in time; the command was not executed"
+            )
+        return ClusterDown("no leader is known or reachable; the command was not executed")
 
     def _refuse(self, ops: Ops, error: RaftException) -> None:
         """Answer a batch's writes with `error`, and its reads with TRYAGAIN."""

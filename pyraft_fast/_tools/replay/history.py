@@ -175,7 +175,10 @@ class NodeHistory(History):
             sequence = segment.head.sequence + 1
             yield from self._groups(segment)
         if self._has_lost_end and not self.ended:
-            self.ended = f"the log files after {self._segments[-1].path} are missing or damaged"
+            self.ended = (
+                f"the log files after {self._segments[-1].path} are missing or damaged, or were "
+                "created while a running node was copied"
+            )
 
     def _groups(self, segment: Segment) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
         """The same for one segment. Sets `ended` if it cannot be read to its end."""

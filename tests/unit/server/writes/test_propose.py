@@ -320,3 +320,14 @@ def test_a_write_that_waited_at_the_gate_keeps_part_of_its_time() -> None:
     assert client.answers == []
     bench.proposer.sweep(bench.loop.now + 0.7)
     assert client.answers == ["Uncertain"]
+
+
+def test_a_write_that_waited_behind_others_does_not_blame_a_missing_leader() -> None:
+    bench, writer, errors = Bench(), Told(), []
+    writer.refuse = errors.append
+    bench.proposer.batches_max = 1
+    for origin in (Told(), writer):
+        bench.proposer.write(origin, ["incr", "n"], 0)
+        bench.loop.turn()
+    bench.proposer.sweep(bench.loop.now + _limits.ANSWER_SECONDS_MAX)
+    assert errors[0].wire().startswith("CLUSTERDOWN earlier writes have not reached a majority")
