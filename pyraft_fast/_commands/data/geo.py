@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.data import costs, longdouble, trigonometry
+from pyraft_fast._commands.data.geo_nearest import nearest
 from pyraft_fast._commands.data.geohash import (
     LATITUDE_MAX,
     LONGITUDE_MAX,
@@ -41,6 +42,7 @@ _TOO_MANY: Final = (
 )
 _SIZE_MAX: Final = 1e9  # meters; larger than the earth
 _OPTION_WORDS_MAX: Final = 4
+_NEAREST_SHARE: Final = 20  # to find more than one place in so many, a scan is quicker
 _STEP_MEMBERS: Final = 1024  # fetched from the sorted set at a time
 
 
@@ -68,6 +70,11 @@ class _Search:
         self.is_any = False
         self.target: Any = None
         self.stores_distance = False
+
+    @property
+    def wants_nearest(self) -> bool:
+        """Whether the answer is the `count` nearest places."""
+        return self.count > 0 and not self.is_any and self.order != "DESC" and self.target is None
 
 
 def _unit(word: object) -> float:
@@ -234,15 +241,19 @@ def _check_count(request: _Search) -> None:
 
 
 def _members(
-    value: SortedSet, squares: list[tuple[int, int]], is_any: bool
+    value: SortedSet, request: _Search, area: Area, squares: list[tuple[int, int]]
 ) -> Iterator[tuple[str, float]]:
-    """Yield the members in these squares. Raises CommandError if there are too many."""
+    """Yield the members that may be in the result. Raises CommandError if there are too many."""
     spans = [
         [value.place_of_score(float(score), above=False) for score in square] for square in squares
     ]
     left = SCANNED_MAX
-    if not is_any and sum(stop - start for start, stop in spans) > left:
+    total = sum(stop - start for start, stop in spans)
+    if not request.is_any and total > left:
         raise CommandError(_TOO_MANY)  # refuse before doing any work
+    if request.wants_nearest and total > _NEAREST_SHARE * request.count:
+        yield from nearest(value, squares, area, request.count)
+        return
     for start, stop in spans:
         for at in range(start, stop, _STEP_MEMBERS):
             members = value.slice(at, min(stop, at + _STEP_MEMBERS))
@@ -260,7 +271,7 @@ def _search(request: _Search) -> list[_Hit]:
     area = Area(*request.place, request.width, request.height, request.is_box)
 
     def found_in(value: SortedSet) -> Iterator[_Hit]:
-        for member, score in _members(value, ranges(area, functions), request.is_any):
+        for member, score in _members(value, request, area, ranges(area, functions)):
             place = decode(score)
             meters = distance_within(area, *place, functions)
             if meters is not None:

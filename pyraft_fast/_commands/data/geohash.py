@@ -6,6 +6,7 @@ range of numbers. We choose squares as Redis does, because that determines the o
 
 from __future__ import annotations
 
+import math
 from math import pi, sqrt
 from typing import Final, NamedTuple, Protocol
 
@@ -14,6 +15,7 @@ LATITUDE_MAX: Final = 85.05112878  # the edge of the square Mercator map
 STEPS: Final = 26  # bits per coordinate
 _EARTH_RADIUS: Final = 6372797.560856  # meters
 _MERCATOR_MAX: Final = 20037726.37
+_ROUNDING_METERS: Final = 1.0  # more than any distance is off
 _LETTERS: Final = "0123456789bcdefghjkmnpqrstuvwxyz"
 _DEGREE: Final = pi / 180.0
 # The (shift, mask) steps that gather every other bit.
@@ -122,6 +124,15 @@ def distance_within(
             return None
     found = distance(area.longitude, area.latitude, longitude, latitude, functions)
     return found if area.is_box or found <= area.width else None
+
+
+def least_distance(area: Area, low: int, high: int) -> float:
+    """Meters that every point of a square, given by its scores, is away from an area's center."""
+    (west, south), (east, north) = decode(low), decode(high - 1)
+    middle = (west + east) / 2, (south + north) / 2
+    # No point is farther from the middle than half the square's width plus half its height.
+    reach = _EARTH_RADIUS * _DEGREE * (east - west + north - south) / 2
+    return distance(area.longitude, area.latitude, *middle, math) - reach - _ROUNDING_METERS
 
 
 def _steps_for(radius: float, latitude: float) -> int:

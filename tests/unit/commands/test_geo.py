@@ -7,9 +7,10 @@ import random
 
 import pytest
 
-from pyraft_fast._commands.data import geo, trigonometry
+from pyraft_fast._commands.data import geo, geo_nearest, trigonometry
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
+from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode
 
 
@@ -74,3 +75,40 @@ def test_only_store_needs_the_log(node: FakeNode) -> None:
     command = ["georadius", "k", "15", "37", "1", "km"]
     assert idle(node, command) == ["here"]
     assert idle(node, [*command, "STORE", "out"]) is NotImplemented
+
+
+def scatter(node: FakeNode, rng: random.Random, center, degrees: float, count: int) -> None:
+    """Add places around a center. They lie on a grid, so that many distances tie."""
+    words = []
+    for name in range(count):
+        longitude, latitude = (part + degrees * rng.randint(-20, 20) / 20 for part in center)
+        if abs(longitude) > 180:
+            longitude -= math.copysign(360, longitude)
+        words += [str(longitude), str(max(-85.05112878, min(85.05112878, latitude))), str(name)]
+    node.run("geoadd", "k", *words)
+
+
+@pytest.mark.parametrize("degrees", sample(2, [0.1, 100, 0.00001, 3]))
+@pytest.mark.parametrize("center", [(13.4, 52.5), (0, 0), (180, -30), (-70, 85)])
+def test_the_nearest_places_are_the_first_of_all(node: FakeNode, center, degrees: float) -> None:
+    rng = random.Random(1)
+    scatter(node, rng, center, degrees, 1000)
+    km = str(degrees * 100)
+    for start in (["FROMLONLAT", *map(str, center)], ["FROMMEMBER", "7"]):
+        for shape in (["BYRADIUS", km, "km"], ["BYBOX", km, str(degrees * 30), "km"]):
+            search = ["geosearch", "k", *start, *shape, "WITHDIST", "ASC"]
+            everything = node.run(*search)
+            for count in (1, 7, 30):
+                assert node.run(*search, "COUNT", str(count)) == everything[:count]
+
+
+def test_the_nearest_places_are_found_without_looking_at_all(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scatter(node, random.Random(1), (13.4, 52.5), 0.1, 5000)
+    decoded, decode = [], geo.decode
+    for module in (geo, geo_nearest):
+        monkeypatch.setattr(module, "decode", lambda score: decoded.append(score) or decode(score))
+    circle = ["FROMLONLAT", "13.4", "52.5", "BYRADIUS", "10", "km"]
+    assert len(node.run("geosearch", "k", *circle, "COUNT", "10")) == 10
+    assert len(decoded) < 500
