@@ -90,6 +90,18 @@ def fields_of(cls: Any) -> dict[str, Any]:
     return dict(cls.model_fields)
 
 
+def aliases_of(cls: Any) -> dict[str, str]:
+    """The keys under which pydantic reads the fields that have an alias."""
+    aliases = {}
+    for name, info in fields_of(cls).items():
+        choices = getattr(info.validation_alias, "choices", [info.validation_alias])
+        for alias in choices:
+            if isinstance(alias, str):
+                aliases[name] = alias
+                break
+    return {} if _is_root(cls) else aliases
+
+
 def missing() -> Any:
     """pydantic's marker for a field that was left out, if its version has one."""
     return getattr(sys.modules.get("pydantic_core"), "MISSING", msgspec.UNSET)
@@ -258,14 +270,31 @@ def _is_root(cls: Any) -> bool:
 def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
     if not _is_root(cls):
         fields = {name: field for name, field in fields.items() if name not in omitted}
-    fields = deepcopy(fields)
+    validate = partial(cls.__pydantic_validator__.validate_python, strict=False)
     version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
-    options = {"by_name": True, "by_alias": False} if version >= BY_NAME_VERSION else {}
-    if not options:
-        aliases = {name: info.alias for name, info in fields_of(cls).items()}
-        fields = {aliases.get(name) or name: field for name, field in fields.items()}
-    data = fields["root"] if _is_root(cls) else fields
-    called(partial(cls.__pydantic_validator__.validate_python, strict=False, **options), data)
+    if version < BY_NAME_VERSION:
+        called(validate, _input(cls, _by_alias(cls, fields)))
+        return
+    try:
+        called(partial(validate, by_name=True, by_alias=False), _input(cls, fields))
+    except Exception:
+        # A model's `before` validator may look for the keys that its clients send.
+        aliased = _by_alias(cls, fields)
+        if aliased.keys() != fields.keys():
+            with suppress(Exception):
+                called(partial(validate, by_name=True, by_alias=True), _input(cls, aliased))
+                return
+        raise
+
+
+def _by_alias(cls: Any, fields: dict[str, Any]) -> dict[str, Any]:
+    aliases = aliases_of(cls)
+    return {aliases.get(name, name): field for name, field in fields.items()}
+
+
+def _input(cls: Any, fields: dict[str, Any]) -> Any:
+    """What a model's validator takes. It is a copy, since validators may change it."""
+    return deepcopy(fields["root"] if _is_root(cls) else fields)
 
 
 def called(validate: Any, data: Any) -> Any:
