@@ -162,7 +162,8 @@ def _try(run: Callable[[], Any], raises: tuple[type[BaseException], ...]) -> Any
         if not isinstance(error.__cause__, raises):
             raise
     except RaftException as error:
-        if type(error) is CommandError:  # raised by us, about a mistake in the program
+        # We raise a plain CommandError about a mistake in the program.
+        if type(error) is CommandError and not isinstance(error, raises):
             raise
     return None
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterable
 from enum import Enum
+from keyword import iskeyword
 from typing import Any, NamedTuple
 
 from pyraft_fast.machines._classes.machine import Machine
@@ -68,7 +69,7 @@ def code_of(value: Any) -> str:
         return f"{kind.__name__}.{value.name}"
     if models.is_record(kind):
         arguments = [
-            f"{keyword}={code_of(getattr(value, name))}"
+            _keyword_argument(keyword, getattr(value, name))
             for name, keyword in keywords_of(kind).items()
         ]
         return f"{kind.__name__}({', '.join(arguments)})"
@@ -84,18 +85,22 @@ def code_of(value: Any) -> str:
     return repr(value)
 
 
+def _keyword_argument(keyword: str, value: Any) -> str:
+    if keyword.isidentifier() and not iskeyword(keyword):
+        return f"{keyword}={code_of(value)}"
+    return f"**{code_of({keyword: value})}"  # an alias such as "$ref" or "from"
+
+
 def keywords_of(cls: Any) -> dict[str, str]:
     """The fields that a record's constructor takes, each with its keyword."""
     if hasattr(cls, "__attrs_attrs__"):
         return {field.name: field.alias for field in cls.__attrs_attrs__ if field.init}
     if dataclasses.is_dataclass(cls):
-        keywords = {field.name: field.name for field in dataclasses.fields(cls) if field.init}
+        names = [field.name for field in dataclasses.fields(cls) if field.init]
     else:
-        keywords = {field.name: field.name for field in slots_of(cls)}
-    for name, declared in models.fields_of(cls).items():
-        if isinstance(declared.validation_alias, str):
-            keywords[name] = declared.validation_alias
-    return keywords
+        names = [field.name for field in slots_of(cls)]
+    aliases = models.aliases_of(cls)
+    return {name: aliases.get(name, name) for name in names}
 
 
 def test_of(steps: Iterable[Step]) -> str:

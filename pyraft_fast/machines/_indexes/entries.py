@@ -18,6 +18,7 @@ import msgspec
 from msgspec import inspect as kinds
 
 from pyraft_fast._native._index import comparable, fields_key, follow, prefixes, sort_key
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._indexes.layers import TOP
 from pyraft_fast.machines._indexes.properties import property_type
 from pyraft_fast.machines._values.codecs import Choice, Codec, ItemsCodec, RecordCodec, Scalar
@@ -38,6 +39,10 @@ EXAMPLES: Final[dict[type, Any]] = {
     **dict.fromkeys((kinds.BytesType, kinds.ByteArrayType), b""),
     kinds.DateType: date.min, kinds.TimeType: time.min,
 }  # fmt: skip
+
+
+class InvalidCursor(CommandError):
+    """A page was asked for with a text that no earlier page has given out."""
 
 
 class Column:

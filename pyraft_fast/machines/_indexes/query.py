@@ -10,7 +10,12 @@ from pyraft_fast._commands.state.rules import EXACT_QUERIES
 from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._native._index import SortedEntries, name_in, sort_key
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._indexes.entries import count_equal, read_cursor, write_cursor
+from pyraft_fast.machines._indexes.entries import (
+    InvalidCursor,
+    count_equal,
+    read_cursor,
+    write_cursor,
+)
 from pyraft_fast.machines._indexes.layers import TOP, EntrySet, rest_of, take
 from pyraft_fast.machines._indexes.own_changes import OwnChanges, OwnLayer
 from pyraft_fast.machines._values.leaves import standard
@@ -194,7 +199,7 @@ class Query:
             try:
                 self._skip(read_cursor(after), reverse)
             except (TypeError, ValueError, ArithmeticError):
-                raise CommandError(f"{after!r:.100} is not a cursor of this index") from None
+                raise InvalidCursor(f"{after!r:.100} is not a cursor of this index") from None
         scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)
         entries, items = self._entries(reverse, scanned_max + 1), []
         for scanned, entry in enumerate(entries, 1):

@@ -16,7 +16,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast import Machine, write
+from pyraft_fast import Index, Machine, Page, read, write
+from pyraft_fast.errors import CommandError
 from pyraft_fast.testing import Cluster, Fails, commands, fuzz
 from pyraft_fast.testing._steps import Step, code_of
 from pyraft_fast.testing._values import values_of
@@ -131,7 +132,7 @@ class Coupon:
 class Payment(pydantic.BaseModel):
     amount: Decimal
     tip: Decimal = pydantic.Field(gt=5000, decimal_places=2)
-    card: str = pydantic.Field(pattern="^[0-9]{4}$", alias="cardNumber")
+    card: str = pydantic.Field(pattern="^[0-9]{4}$", alias="card-number")
     name: str = pydantic.Field(min_length=8)
     kinds: list[Kind] = pydantic.Field(min_length=5)
     receipt: pydantic.HttpUrl
@@ -182,6 +183,31 @@ def test_a_command_without_valid_arguments_is_reported() -> None:
         fuzz(Bank, examples=1)
     with pytest.raises(Fails, match="it has run"):
         fuzz(Bank, values={"iban": st.just("DE02")}, steps_max=3)
+
+
+class Directory(Machine):
+    users: dict[str, str]
+    by_id: Index[str] = Index.by_key("users")
+
+    @read
+    def page(self, after: str) -> Page[str]:
+        return self.by_id.page(after=after, limit=20)
+
+
+class Strict(Machine):
+    @read
+    def check(self) -> None:
+        raise CommandError("wrong argument")
+
+
+def test_a_made_up_cursor_is_no_fault_of_the_program() -> None:
+    fuzz(Directory, examples=5)
+
+
+def test_a_command_error_fails_unless_it_is_allowed() -> None:
+    fuzz(Strict, examples=5, raises=(CommandError,))
+    with pytest.raises(Fails, match="wrong argument"):
+        fuzz(Strict, examples=5)
 
 
 def test_values_are_shown_as_code() -> None:
