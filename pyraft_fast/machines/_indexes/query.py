@@ -122,6 +122,7 @@ class Query:
         if offset < 0:
             raise ValueError(f"an offset cannot be negative, as {offset} is")
         if offset:
+            offset = min(offset, sys.maxsize)  # compiled code slices with C's integers
             entries = self._entries(reverse, min(limit + offset, sys.maxsize))[offset:]
         else:
             entries = self._entries(reverse, limit)
