@@ -186,7 +186,7 @@ def do_bitop(context: Context, words: Words) -> int:
         raise syntax_error()
     if name == "NOT" and len(keys) > 1:
         raise CommandError("BITOP NOT must be called with a single source key.")
-    known = {key: bytes_of(store.find_for_write(key)) for key in dict.fromkeys(keys)}
+    known = {key: _operand(store, key) for key in dict.fromkeys(keys)}
     size = max(map(len, known.values()))
     if not size:
         store.delete(target)
@@ -198,6 +198,12 @@ def do_bitop(context: Context, words: Words) -> int:
         result = _combined(name, sources).to_bytes(size, "little")
     store.put(target, result)
     return size
+
+
+def _operand(store: Store, key: Key) -> bytes:
+    """A bitmap that came by SET is a str, which its view encodes only once."""
+    size = size_for_write(store, key)
+    return find_string(store, key).part(0, size)
 
 
 def _combined(name: str, sources: list[bytes]) -> int:
