@@ -54,6 +54,7 @@ class ScriptRun(ReplyJournal):
         self._has_subscribers = store.channels.has_event_subscribers  # the quicker test first
         if self._has_subscribers:
             self._has_subscribers = store.changes.has_subscribers
+        self._tracks_uses: bool = store.changes.tracks_uses
         router: Any = self._gate.router
         self._is_moving: bool = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] = {}  # by database
@@ -132,6 +133,8 @@ class ScriptRun(ReplyJournal):
             function = self._scan
         if self._has_subscribers:
             function = self._store.changes.with_events(row.spec, function)
+        if self._tracks_uses:  # many scripts build their keys instead of naming them in KEYS
+            function = self._store.changes.with_uses(row.spec, function)
         if self._is_moving and row.is_write:
             function = functools.partial(self._gate.router.run_write, row.name, function)
         if self._context is not self._own and self._may_write:

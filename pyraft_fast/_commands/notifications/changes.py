@@ -37,6 +37,7 @@ class KeyObservers:
         self.has_feed = False  # the program follows the changes of a machine
         self.evicted = 0  # keys evicted since this node started
         self._uses: Uses | None = None  # access statistics for eviction
+        self.tracks_uses = False
         channels.on_events = self.switched
         self._is_noting = False
 
@@ -52,7 +53,7 @@ class KeyObservers:
 
     def track_uses(self, uses: Uses | None) -> None:
         """Record key accesses in `uses`, or stop if it is None."""
-        self._uses = uses
+        self._uses, self.tracks_uses = uses, uses is not None
         self.on_switch()
 
     def count_uses(self, key: Key) -> int | None:
@@ -67,7 +68,8 @@ class KeyObservers:
             return 0
         return int((uses.now - max(uses.worth(key), uses.began)) / TICKS_PER_SECOND["lru"])
 
-    def _using(self, spec: CommandSpec, function: Handler) -> Handler:
+    def with_uses(self, spec: CommandSpec, function: Handler) -> Handler:
+        """Wrap a command so that eviction learns of the keys that it uses."""
         if self._uses is None or not spec.is_use:
             return function
         is_known = spec.is_built_in or spec.keys != NO_KEYS
@@ -78,7 +80,7 @@ class KeyObservers:
         """Wrap the handler of a logged write for all active observers."""
         if spec.name == "raft.once":  # the command inside is observed instead
             return function
-        function = self._using(spec, self.with_events(spec, function))
+        function = self.with_uses(spec, self.with_events(spec, function))
         return self._noting(spec, function) if self._is_tracked else function
 
     def with_events(self, spec: CommandSpec, function: Handler) -> Handler:
@@ -89,7 +91,7 @@ class KeyObservers:
         """Wrap the handler of a read for all active observers."""
         if self.has_subscribers:
             function = self.events.with_misses(spec, function)
-        return self._using(spec, function)
+        return self.with_uses(spec, function)
 
     def expired(self, key: Key, database: int | str) -> None:
         """Report that a key has expired."""

@@ -152,3 +152,12 @@ def test_more_than_4_gb_may_be_free() -> None:
     """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert int(done.stdout) > 4_400_000_000, done.stderr
+
+
+def test_a_script_uses_the_keys_that_it_does_not_declare(node) -> None:
+    node.run("mset", "read", "1", "unused", "1")
+    uses = Uses(False, 7, 1)
+    node.store.changes.track_uses(uses)
+    uses.now = 9
+    node.run("eval", "redis.call('get', 'read') redis.call('set', 'written', 1)", "0")
+    assert uses.worth("read") == uses.worth("written") == 9 > uses.worth("unused")
