@@ -215,5 +215,9 @@ def _print_next_steps(
     out.write(f"Start it:          {shlex.join(words)}{flags}\n")
     others = f"pyraft-fast -i ID -a IP:PORT -e {shlex.quote(addr)}{flags}"
     out.write(f"Let others join:   {others}   (in an empty folder)\n")
+    out.write(
+        "Add the nodes' usual flags, such as those for passwords, the secret and TLS. If they ran "
+        "a program of yours, start that in place of pyraft-fast.\n"
+    )
     with contextlib.suppress(OSError):
         out.flush()

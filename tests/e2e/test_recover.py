@@ -135,6 +135,7 @@ def test_an_old_member_joins_when_it_was_emptied(three: Cluster, tmp_path: Path)
         done = recover(survivor, "--yes", "-i", survivor.nid, "-a", moved.addr)
         assert done.returncode == 0, done.stderr
         (backup,) = re.findall(r"The old files are kept in (.+)\.\n", done.stdout)
+        assert "Add the nodes' usual flags" in done.stdout
         assert list(Path(backup).glob(f"raft_{survivor.nid}_*.log"))
         moved.start()
         eventually(lambda: moved.role() == "leader", what=moved.text)

@@ -59,6 +59,7 @@ class Clocks:
         self.is_settled = False
         self.shift_ms: int | None = None  # of this machine, as consensus last said
         self.voters = 1
+        self.is_replaying = False  # the shift in this node's data may be an old one
         self._leads = False
         self._is_sure = True
         self._since = 0.0  # when this node began to lead
@@ -119,7 +120,7 @@ class Clocks:
         if not self._follows_wall:
             if self._leads:
                 self._judge()
-            if self._loop.time() >= self._stale_until:
+            if self._loop.time() >= self._stale_until and not self.is_replaying:
                 self._warn_about_skew()
 
     def _judge(self) -> None:

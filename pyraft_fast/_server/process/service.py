@@ -329,6 +329,7 @@ class NodeService:
     def _status_received(self, status: dict[str, Any]) -> None:
         self.status = status
         self.readiness.second_passed(status)
+        self.shard.clocks.is_replaying = self.readiness.is_replaying
         self.shard.clocks.update_status(status)
         self.switching.update_members(self.shard.applier.members.members)
         self.switching.update_status(status.get("peers", []))

@@ -109,6 +109,14 @@ def test_one_wrong_clock_of_three_is_named_and_nothing_else() -> None:
     assert "node 2 is 3600.0 s ahead" in line
 
 
+def test_no_clock_is_blamed_while_the_log_is_replayed() -> None:
+    leader = Leader({"2": HOUR, "3": 0})
+    leader.clocks.is_replaying = True
+    leader.loop.now += WARN_SECONDS
+    leader.clocks.update_status(leader.status)
+    assert not leader.warned
+
+
 def test_a_shift_that_is_under_way_is_not_blamed_on_a_clock() -> None:
     leader = Leader({}, clock_shift_ms=HOUR)
     (leader.store.shift_ms,) = leader.shifts
