@@ -149,7 +149,7 @@ class ClusterSender(Sender):
         self._lines: set[AsyncLine] = set()  # every connection that may still be open
         self._shared: dict[LineKey, AsyncLine] = {}
         self._connecting: defaultdict[LineKey, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[Any]] = set()
         self._is_closed = False
 
     def start(self, words: Any, kind: CommandKind, timeout: float | None = None) -> Future:
@@ -188,8 +188,15 @@ class ClusterSender(Sender):
             call.carrier = OwnLine(self._spawn(call, self._wait(call, key)))
         elif (line := self._ready(key)) is not None:
             self._send_on(line, call)
+            if key[0].claim_refresh(time.monotonic()):
+                self._refresh(key[0], line.member)
         else:
             self._spawn(call, self._connect_and_send(call, key))
+
+    def _refresh(self, group: ClusterState, member: Address) -> None:
+        task = asyncio.get_running_loop().create_task(self._greet(group, member))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
 
     def _spawn(self, call: ClientCall, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         def ended(task: asyncio.Task[None]) -> None:
@@ -240,7 +247,7 @@ class ClusterSender(Sender):
                 return
             answer = line.ask(operation.frame(time.monotonic(), line.is_packed))[0]
             while not (await asyncio.wait([answer], timeout=silence))[0]:
-                if not await self._is_well(key[0], member):
+                if not await self._greet(key[0], member):
                     raise TimeoutError(f"no answer within {silence:g} s")
                 operation.goes_on(time.monotonic())
             reply = answer.result()
@@ -309,8 +316,8 @@ class ClusterSender(Sender):
             raise
         return line
 
-    async def _is_well(self, group: ClusterState, member: Address) -> bool:
-        """Whether a silent node still serves new connections."""
+    async def _greet(self, group: ClusterState, member: Address) -> bool:
+        """Greet a node on a spare connection, and return whether it serves."""
         try:
             (await self._connect((group, False), member, self._client.silence)).close()
         except (OSError, RaftException):

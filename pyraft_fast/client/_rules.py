@@ -16,6 +16,7 @@ import ssl
 from collections.abc import Iterable, Sequence
 from copy import copy
 from itertools import chain
+from math import inf
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._calling.failures import failure_of, failures_with
@@ -41,6 +42,7 @@ from pyraft_fast.protocol.replies import IN_PROCESS
 from pyraft_fast.read_level import parse_level
 
 CONNECT_SECONDS: Final = 2.0
+REFRESH_SECONDS: Final = 30.0  # between two greetings of a client that is in use
 SLOTS: Final = ["CLUSTER", "SLOTS"]
 DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]
 PACKED: Final = ["CLIENT", "SETINFO", "CALLS", "PACKED"]  # see `_calling.packed_calls`
@@ -114,6 +116,7 @@ class ClusterState:
             DETAILS,
         ]
         self.clock = ClusterClock()
+        self._refresh_at = inf
         self.map = GroupMap(group)
         self.number: int | None = None  # of the group that this stands for
         self._forget()
@@ -161,7 +164,19 @@ class ClusterState:
         """
         count = len(self._greeting)
         self._learn_from(replies[:count], sent, received)
+        self._refresh_at = received + REFRESH_SECONDS
         return replies[count:] == ["OK"]
+
+    def claim_refresh(self, now: float) -> bool:
+        """Whether the caller should greet its member again, on a spare connection.
+
+        Only a greeting lists the members. Without this, a client whose own node is the last one to
+        be replaced would know none of the new addresses.
+        """
+        if now < self._refresh_at:
+            return False
+        self._refresh_at = now + REFRESH_SECONDS
+        return True
 
     def may_reuse(self, member: Address) -> bool:
         """Whether a connection to this member can take the next attempt."""

@@ -11,7 +11,7 @@ import traceback
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._calling.operation import READ, CommandKind
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
 M = TypeVar("M", bound=Machine)
+REFRESH_WAIT_SECONDS: Final = 0.5  # a caller's answer waits meanwhile
 
 
 def _raise_if_signalled(error: BaseException) -> None:
@@ -185,6 +186,9 @@ class Client(BaseClient):
             self._drop(line)
         else:
             self._free[key].append(line)
+            if group.claim_refresh(now):
+                seconds = min(REFRESH_WAIT_SECONDS, operation.left(time.monotonic()))
+                self._greet(group, line.member, seconds)
         return operation.read(reply, line.is_packed), False
 
     def _receive(
@@ -195,7 +199,7 @@ class Client(BaseClient):
                 return line.receive(1)[0]
             except TimeoutError as error:
                 _raise_if_signalled(error)
-                if not (operation.kind.waits and self._is_well(group, line.member)):
+                if not (operation.kind.waits and self._greet(group, line.member, self.silence)):
                     raise
                 operation.goes_on(time.monotonic())
 
@@ -229,10 +233,10 @@ class Client(BaseClient):
             raise
         return line
 
-    def _is_well(self, group: ClusterState, member: Address) -> bool:
-        """Whether a silent node still serves new connections."""
+    def _greet(self, group: ClusterState, member: Address, seconds: float) -> bool:
+        """Greet a node on a spare connection, and return whether it serves."""
         try:
-            self._drop(self._connect((group, False), member, self.silence))
+            self._drop(self._connect((group, False), member, seconds))
         except (OSError, RaftException) as error:
             _raise_if_signalled(error)
             return False

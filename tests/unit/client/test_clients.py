@@ -217,6 +217,23 @@ def test_a_blocked_call_gets_an_element_whose_reply_was_lost(scene: Scene) -> No
     assert lost
 
 
+def test_a_connected_client_learns_of_new_members(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rules, "REFRESH_SECONDS", 0.0)
+    client = scene.client(silence=0.5)
+    assert client.command("INCR", "n") == 1
+    with Proxy(scene.node.engine.port) as moved:
+        info = scene.node.engine.info
+        scene.node.info_fields = lambda: {**info(), "members": [{"nid": "1", "addr": moved.addr}]}
+        state = getattr(client, "client", client)._cluster
+        eventually(lambda: client.command("GET", "n") and moved.addr in map(str, state.members))
+        scene.proxy.passes.clear()
+        assert client.command("INCR", "n") == 2
+        scene.proxy.passes.set()
+        client.close()
+
+
 def test_an_unreachable_member_is_skipped_or_named_in_the_error(scene: Scene) -> None:
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))  # bound, but not listening
