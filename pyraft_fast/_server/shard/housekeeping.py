@@ -47,6 +47,7 @@ class TimedParts(Protocol):
     memory: Memory
     saving: SnapshotScheduler
     supervisor: CallSupervisor
+    takeover: Takeover
 
 
 class Housekeeping:
@@ -54,11 +55,11 @@ class Housekeeping:
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, parts: TimedParts,
-        takeover: Takeover, repair: Repair, arm: DeferredCall,
+        repair: Repair, arm: DeferredCall,
     ) -> None:  # fmt: skip
         self._host, self._loop, self._parts = host, loop, parts
         self._settings = settings
-        self._takeover, self._repair, self.arm = takeover, repair, arm
+        self._repair, self.arm = repair, arm
         self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
         self._swept_index = 0
 
@@ -78,7 +79,7 @@ class Housekeeping:
         self._swept_index = parts.applier.index
         # Answers that arrived while the loop was held up may not have been read yet.
         polled_at = self.arm.asked_at if was_held_up else now
-        self._takeover.sweep()
+        parts.takeover.sweep()
         grace_seconds = self._settings.failover_wait_seconds
         parts.proposer.sweep(now - grace_seconds)
         parts.read_queue.sweep(now, grace_seconds)
@@ -109,7 +110,7 @@ class Housekeeping:
         parts.saving.check_at_bytes = 0  # the settings may have changed
         parts.versions.tick()
         parts.supervisor.second_passed()
-        self._takeover.second_passed(peers)
+        parts.takeover.second_passed(peers)
         with parts.read_queue.lock:  # it packs values
             self._host.store.databases.second_passed()
 

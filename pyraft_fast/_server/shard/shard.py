@@ -147,9 +147,7 @@ class Shard:
         )  # fmt: skip
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
-        self.housekeeping = Housekeeping(
-            host, loop, settings, self, self.takeover, self._repair, arm
-        )
+        self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, arm)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
 
     def runs_replicated(self) -> bool:
