@@ -15,6 +15,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
+from pyraft_fast._calling import blocked_threads
 from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
@@ -130,8 +131,11 @@ class _WaitingCalls:
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         call = getattr(self._calls, name)
+        may_block = shape_of(self._calls._kind).methods[name].waits
 
         def wait(*args: Any, **kwargs: Any) -> Any:
+            if may_block:
+                return blocked_threads.wait_for(call(*args, **kwargs))
             return call(*args, **kwargs).get(None)
 
         wait.__name__, wait.__doc__ = call.__name__, call.__doc__

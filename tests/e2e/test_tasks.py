@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import Node
+from pyraft_fast import Machine, Node, write
 from pyraft_fast._server.tasks import runs, supervisor
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast.errors import ConfigError
@@ -104,6 +104,36 @@ def test_a_task_that_does_not_end_holds_nobody_up_for_ever(
     eventually(lambda: "deaf should have ended" in caplog.text)
     free.set()
     eventually(lambda: not [t for t in threading.enumerate() if t.name.startswith("pyraft")])
+
+
+class Outbox(Machine):
+    mails: list[str]
+
+    @write
+    def add(self, mail: str) -> None:
+        self.mails.append(mail)
+
+    @write(waits=True)
+    def take(self) -> str:
+        if not self.mails:
+            self.wait()
+        return self.mails.pop(0)
+
+
+@pytest.mark.parametrize("retries", [False, True])
+def test_a_thread_that_waits_in_a_command_is_released_when_its_time_is_up(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, retries: bool
+) -> None:
+    def deliver(node: RaftNode, token: int, ending: threading.Event) -> None:
+        (node.retrying() if retries else node).sync[Outbox].take()
+
+    with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, machines=[Outbox]) as node:
+        run = node._supervisor._begin(deliver, 1)
+        eventually(node.engine._service.waits.count_parked)
+        node._supervisor._end([run], until=0.0)
+        assert "wait for a second at a time" in caplog.text
+        node.sync[Outbox].add("for the next leader")
+        assert node[Outbox].take().get() == "for the next leader"
 
 
 def test_a_function_with_the_wrong_signature_is_refused_as_a_task(tmp_path: Path) -> None:

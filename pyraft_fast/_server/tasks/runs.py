@@ -14,9 +14,10 @@ from functools import partial
 from traceback import walk_tb
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._calling import blocked_threads
 from pyraft_fast._ipc.loop import soon
 from pyraft_fast._loggers import get_logger
-from pyraft_fast.errors import ConfigError
+from pyraft_fast.errors import ConfigError, Uncertain
 
 logger = get_logger(__name__)
 
@@ -96,6 +97,10 @@ class LoopRun:
         """Cancel the coroutine."""
         soon(self._loop, self._cancel)
 
+    def interrupt(self) -> None:
+        """The task's time is up. Cancel it again, since it may have swallowed the first one."""
+        self.cancel()
+
     def _begin(self) -> None:
         self._running = self._loop.create_task(self._run())
         self._running.add_done_callback(self._done)
@@ -135,11 +140,20 @@ class ThreadRun:
         self._call: Callable[[], object] = partial(task, *given, self._ending)
         self._on_done = on_done
         self.has_ended = False
-        threading.Thread(target=self._run, name=f"task {self.title}", daemon=True).start()
+        self._thread = threading.Thread(target=self._run, name=f"task {self.title}", daemon=True)
+        self._thread.start()
 
     def cancel(self) -> None:
         """Set the event that asks the function to return."""
         self._ending.set()
+
+    def interrupt(self) -> None:
+        """The task's time is up. End the waiting call that may keep it from seeing that."""
+        error = Uncertain(
+            "this call was still waiting when its leader task had to end; wait for a second at a "
+            "time, and check `ending` in between"
+        )
+        blocked_threads.release(self._thread, error)
 
     def _run(self) -> None:
         try:
@@ -149,6 +163,9 @@ class ThreadRun:
                     return
                 except (Exception, SystemExit) as error:
                     if isinstance(error, SystemExit) and not error.code:  # like a return
+                        return
+                    if self._ending.is_set():
+                        logger.exception("leader task %s failed while it was ending", self.title)
                         return
                     _log_failure(self.title, seconds)
                 if self._ending.wait(seconds):

@@ -241,7 +241,7 @@ class TaskSupervisor:
             if now >= until and not is_late:
                 is_late = True
                 for run in left:
-                    run.cancel()  # again: a coroutine may have swallowed the first one
+                    run.interrupt()
                 logger.error(
                     "%s should have ended but is still running: another node may be running it too",
                     ", ".join(run.title for run in left),
