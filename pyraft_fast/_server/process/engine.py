@@ -226,6 +226,12 @@ class Engine:
         return self.knows_users and self._host.store.databases.users.may_view(name, password)
 
     @property
+    def is_starting(self) -> bool:
+        """Whether `start` is waiting for the node to load its data."""
+        service = self._service
+        return service is not None and not service.state.started.done()
+
+    @property
     def knows_users(self) -> bool:
         """Whether the node knows enough of the users to say who may see its status."""
         service = self._service

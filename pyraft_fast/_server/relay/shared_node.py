@@ -387,7 +387,7 @@ class SharedNode:
                 self._serve()
                 break
             except RaftException as error:
-                if not left:
+                if not left and not self._is_ending.is_set():
                     node.fail(str(error), 1)
                 if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
                     return None
@@ -413,9 +413,12 @@ class SharedNode:
     # Stopping
 
     def stop_takeover(self) -> None:
-        """Begin no takeover from now on, and wait for one that has begun."""
-        with self._joining:
-            self._is_ending.set()
+        """Begin no takeover from now on. Wait for one that has begun, but not for its data."""
+        self._is_ending.set()
+        while not self._joining.acquire(timeout=PAUSE_SECONDS):
+            if self._engine.is_starting:
+                self._engine.stop()
+        self._joining.release()
 
     def withdraw(self) -> None:
         """Stop being a client, and announce that the node stops if it runs here."""

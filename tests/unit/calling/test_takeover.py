@@ -1,0 +1,38 @@
+"""A worker that has begun to take over the node can still exit."""
+
+from __future__ import annotations
+
+import threading
+
+from pyraft_fast import Node
+from pyraft_fast._server.apply.applier import Applier
+from tests.e2e.cluster import WAIT_SECONDS, free_port
+from tests.unit.client.ways import second_worker
+
+
+def test_a_worker_that_stops_does_not_finish_loading_the_data(tmp_path, monkeypatch):
+    is_loading, may_finish = threading.Event(), threading.Event()
+    load = Applier.load
+
+    def load_slowly(applier, path):
+        is_loading.set()
+        while not may_finish.wait(0.001):
+            yield
+        yield from load(applier, path)
+
+    owner = Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path)
+    owner.is_shared = True
+    with owner, second_worker(owner) as worker:
+        owner.request("set", "key", "value", strict=True)
+        owner.request_snapshot().get(WAIT_SECONDS)
+        monkeypatch.setattr(Applier, "load", load_slowly)
+        try:
+            owner.shutdown()
+            assert is_loading.wait(WAIT_SECONDS)
+            worker.shutdown()
+            assert worker.join(WAIT_SECONDS)
+            assert worker.exit_status == 0
+        finally:
+            may_finish.set()
+    with owner:
+        assert owner.request("get", "key") == "value"
