@@ -142,7 +142,7 @@ def test_a_listed_node_of_another_cluster_is_reported(
     assert "another cluster" not in caplog.text
     make(addr=one.addr, ensemble={"2": two.addr}).start()
     eventually(lambda: f"{two.addr} belongs to another cluster" in caplog.text)
-    assert "empty the folder of one and start it with -e" in caplog.text
+    assert "start the other nodes with an empty --dir and with -e" in caplog.text
 
 
 def test_the_client_address_is_logged(make: Maker, caplog: pytest.LogCaptureFixture) -> None:
