@@ -3,7 +3,7 @@
 Tests that replace parts of the product cannot be repeated, because those parts are compiled in.
 That excludes the driver's and the log writer's tests, which use fakes, the simulator's deliberate
 bugs, and tests that lower a limit. The long run repeats everything else. A normal run repeats a
-fifth of the tests, and only the first case of a parametrized test.
+twentieth of the tests, and only the first case of a parametrized test.
 """
 
 from __future__ import annotations

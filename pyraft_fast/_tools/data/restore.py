@@ -78,6 +78,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     out.write(
         f"The next start of node {nid} in {folder} begins a new cluster with {what}:\n"
         f"  {shlex.join(words)}\n"
+        "Add the node's usual flags. If it runs a program of yours, start that instead.\n"
         f"Each other node must name node {nid} with -e, or they may found an empty cluster.\n"
         f"{args.timers.notice()}"
     )
