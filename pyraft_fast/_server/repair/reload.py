@@ -86,6 +86,8 @@ class Reload:
         self._goes_on = False  # with its own data
         self._voters: list[str] = []  # as consensus knows them; the applied log may be older
         self._said = ""
+        self._stuck: set[str] = set()  # the other voters that stood still at the last poll
+        self._quiet_until = 0.0  # no advice is logged before then
 
     def poll(self, error: CannotApply) -> None:
         """Called many times a second while this node stands still."""
@@ -110,8 +112,13 @@ class Reload:
             self._ask_at, self._asks = now + ASK_SECONDS, self._asks + 1
         elif not sources:
             self._link.ask_status(self._take_voters)
+            stuck = self._peers.stuck(self._voters)
+            if self._stuck - stuck.keys():
+                # That node may have got RAFT.ACCEPT. Advice now would name a second one for it.
+                self._quiet_until = now + SOURCE_SECONDS
+            self._stuck = set(stuck)
             if now - self._since >= SOURCE_SECONDS and self._voters:
-                self._choose(error, {**self._peers.stuck(self._voters), self._host.nid: mine})
+                self._choose(error, {**stuck, self._host.nid: mine})
 
     def _take_voters(self, status: dict[str, Any]) -> None:
         self._voters = status.get("voters", [])
@@ -132,9 +139,7 @@ class Reload:
             self._host.log_error(KEPT)
             self.allow_snapshot()
             self._goes_on, self._ask_at = True, 0.0
-        elif self._loop.time() - self._since >= (
-            SOURCE_SECONDS + isinstance(error, Overruled) if is_majority else HELP_SECONDS
-        ):
+        elif self._is_advice_due(error, is_majority):
             text = f"{error}, and no running node has the data. "
             if silent := set(self._voters) - stuck.keys():
                 text += f"First start {nodes(silent)}, if you can. "
@@ -146,6 +151,12 @@ class Reload:
                     f". Or accept the new results in place of the acknowledged ones: `{command}`"
                 )
             self._say(self._host.log_error, text)
+
+    def _is_advice_due(self, error: CannotApply, is_majority: bool) -> bool:
+        wait_seconds = HELP_SECONDS
+        if is_majority:
+            wait_seconds = SOURCE_SECONDS + isinstance(error, Overruled)
+        return self._loop.time() >= max(self._since + wait_seconds, self._quiet_until)
 
     def allow_snapshot(self) -> None:
         """A repair depends on a snapshot of this node's data, so no value may prevent that."""
