@@ -113,9 +113,9 @@ def test_a_snapshot_that_is_offered_needlessly_does_not_hold_up_the_next(cluster
     cluster.client(late).call("checkpoint")
     late.service.link.fetch(2, cluster.leader().nid)
     cluster.run(0.1)
-    paused = late.pause("consensus")
-    write(cluster, 40 * TAIL_ENTRIES, 1)
+    cluster.cut(late)
+    write(cluster, 2 * TAIL_ENTRIES)
+    cluster.run(15)  # until its link is given up, and the log is no longer kept for it
     compact(cluster)
-    for process in paused:
-        process.go_on()
+    cluster.heal()
     assert_catches_up(cluster, late, 1)
