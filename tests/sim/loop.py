@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import heapq
+import inspect
 import select
 from asyncio.events import _set_running_loop
 from asyncio.selector_events import _SelectorSocketTransport
@@ -164,9 +165,17 @@ class Process:
                 coroutine = task.get_coro()
                 if coroutine is not None and not getattr(coroutine, "cr_running", False):
                     try:
-                        coroutine.close()
+                        _close(coroutine)
                     except BaseException:  # ignore whatever a killed task raises
                         continue
+
+
+def _close(coroutine: Any) -> None:
+    """Close a coroutine. If it has not begun, close those that it was to await, or they warn."""
+    if inspect.iscoroutine(coroutine) and inspect.getcoroutinestate(coroutine) == "CORO_CREATED":
+        for inner in filter(inspect.iscoroutine, inspect.getcoroutinelocals(coroutine).values()):
+            inner.close()
+    coroutine.close()
 
 
 class World:
