@@ -31,6 +31,8 @@ def is_same(value: Any, back: Any, may_parse: bool = False) -> bool:
         return is_same(records.fields_in(value), records.fields_in(back))
     if not is_comparable(value):
         return is_same(_attributes(value), _attributes(back))
+    if hasattr(value, "unicode_string") and models.is_pydantic(value):
+        return str(value) == str(back)  # in pydantic 2.10.0, HttpUrl(text) != the validated text
     if hasattr(value, "tolist"):  # the `==` of numpy's arrays gives an array
         return is_same(value.tolist(), back.tolist())
     return bool(value == back or (value != value and back != back))

@@ -223,8 +223,10 @@ def private_with_defaults(cls: Any) -> set[str]:
 
 def has_own_hook(cls: Any) -> bool:
     """Whether a program has written a model's `model_post_init`. pydantic adds and wraps some."""
-    module = inspect.unwrap(cls.model_post_init).__module__
-    return bool(module.partition(".")[0] != "pydantic")
+    hook = inspect.unwrap(cls.model_post_init)
+    while hook.__name__ == "wrapped_model_post_init":  # pydantic 2.10 does not mark its wrapper
+        hook = inspect.getclosurevars(hook).nonlocals["original_model_post_init"]
+    return bool(hook.__module__.partition(".")[0] != "pydantic")
 
 
 def parsed(adapter: Any, value: Any) -> Any:

@@ -135,7 +135,8 @@ ANN = User(token="abc", credit=5)
     ],
 )  # fmt: skip
 def test_a_value_that_pydantic_would_change_is_refused(way: Any, kind: Any, value: Any) -> None:
-    with pytest.raises(TypeError, match="would come back as"):
+    # pydantic 2.10 cannot write a secret inside an Iterable at all.
+    with pytest.raises(TypeError, match=r"would come back as|Unable to serialize .*SecretStr"):
         way(kind, value)
 
 

@@ -11,10 +11,12 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
-from pydantic import BaseModel, HttpUrl
+from pydantic import BaseModel, HttpUrl, TypeAdapter
 from pydantic_core import core_schema
 
 from tests.unit.machines.values.ways import form_of, model, sent, stored
+
+URL = TypeAdapter(HttpUrl).validate_python("https://example.org/a")
 
 
 class Seasonal(tzinfo):
@@ -79,7 +81,7 @@ def test_a_changed_argument_is_reported(caplog, kind: Any, value: Any) -> None:
         (datetime, BERLIN), (datetime, OFFSET), (Any, OFFSET), (Any, at(ZoneInfo("UTC"))),
         (OrderedDict[str, datetime], OrderedDict(due=OFFSET)), (Any, {(1, 2): 1, None: 2}),
         (float, 2**53), (list[float], [2**60]), (float, Decimal("0.5")),
-        (list[float] | list[int], [2**53 + 1]), (HttpUrl, HttpUrl("https://example.org/a")),
+        (list[float] | list[int], [2**53 + 1]), (HttpUrl, URL),
     ],
 )  # fmt: skip
 def test_a_value_that_is_kept_is_not_reported(caplog, kind: Any, value: Any) -> None:
