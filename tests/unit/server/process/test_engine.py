@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from pyraft_fast import common
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._fork import NICENESS
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.process import engine
@@ -415,26 +414,28 @@ def test_stopping_answers_everybody(tmp_path: Path) -> None:
 
 
 def test_random_numbers_depend_on_the_place_in_the_log_alone(tmp_path: Path) -> None:
-    rolls: list[list[float]] = []
-    for name in ("a", "b"):
-        drawn: list[float] = []
-        node = FakeNode(tmp_path / name)
+    drawn: list[float] = []
 
-        def roll(host: Any, words: Any, drawn: list[float] = drawn) -> bool:
-            drawn.append(host.random.random())
-            drawn.append(host.random.random())
-            return True
+    def roll(host: Any, words: Any) -> bool:
+        drawn.append(host.random.random())
+        drawn.append(host.random.random())
+        return True
 
-        node.worker.handler["roll"] = [roll, "we", 0, 0]
-        node.engine.start()
-        eventually(lambda node=node: node.store.level >= LEVEL_MIN)  # that takes an entry too
-        with node.client() as client:
-            client.ask("ROLL", "ROLL", "RANDOMKEY", "SRANDMEMBER s", "ROLL")
-            client.ask("ROLL")
-        node.engine.stop()
-        rolls.append(drawn)
-    assert rolls[0] == rolls[1]
-    assert len(set(rolls[0])) == 8
+    first = FakeNode(tmp_path / "a")
+    first.worker.handler["roll"] = [roll, "we", 0, 0]
+    first.engine.start()
+    with first.client() as client:
+        client.ask("ROLL", "ROLL", "RANDOMKEY", "SRANDMEMBER s", "ROLL")
+        client.ask("ROLL")
+    first.engine.stop()
+
+    second = FakeNode(tmp_path / "b", first.log)  # it replays the writes, without the reads
+    second.worker.handler["roll"] = [roll, "we", 0, 0]
+    second.engine.start()
+    eventually(lambda: len(drawn) == 16)
+    second.engine.stop()
+    assert drawn[:8] == drawn[8:]
+    assert len(set(drawn)) == 8
 
 
 def test_in_process_commands_leave_clients_their_turn(
