@@ -189,7 +189,11 @@ class Line:
         if port is None or not port.is_open:
             self.to_client(b"")
             return
-        protocol = port.protocol()
+        try:
+            protocol = port.protocol()
+        except MemoryError:  # from `surprises`; a real port closes the socket then
+            self.to_client(b"")
+            return
         self.socket = Socket(self, protocol)
         port.sockets[self.socket] = None
         protocol.connection_made(self.socket)
