@@ -133,6 +133,13 @@ def _parsed(kind: Any) -> Strategy:
     return _of(*values) if values else st.from_type(kind)
 
 
+def _integers_within(bounds: dict[str, Any]) -> Strategy:
+    """Integers up to and including the bounds, or else as far as they can be stored."""
+    least = bounds.get("ge", bounds.get("gt", -(2**63)))
+    most = bounds.get("le", bounds.get("lt", 2**63 - 1))
+    return st.integers(int(least), int(most))
+
+
 def _limited(plain: Any, notes: Sequence[Any], own: Own) -> Strategy:
     """Values that satisfy the constraints of msgspec or pydantic, including those at the bounds."""
     values = values_of(plain, own)
@@ -144,6 +151,8 @@ def _limited(plain: Any, notes: Sequence[Any], own: Own) -> Strategy:
         ends = [bounds[name] for name in ("ge", "gt", "le", "lt") if name in bounds]
         ends = [Decimal(str(end)) if plain is Decimal else plain(end) for end in ends]
         values |= st.one_of([_of(end, end + 1, end - 1) for end in ends])
+        if plain is int:
+            values |= _integers_within(bounds)
     elif plain is str and "pattern" in bounds:
         values |= st.from_regex(bounds["pattern"], fullmatch=True)
     elif plain is str and "min_length" in bounds:

@@ -6,14 +6,14 @@ import datetime as dt
 import subprocess
 import sys
 from decimal import Decimal
-from typing import Any, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 from uuid import UUID
 
 import attrs
 import msgspec
 import pydantic
 import pytest
-from hypothesis import given
+from hypothesis import find, given
 from hypothesis import strategies as st
 
 from pyraft_fast import Index, Machine, Page, read, write
@@ -208,6 +208,11 @@ def test_a_command_error_fails_unless_it_is_allowed() -> None:
     fuzz(Strict, examples=5, raises=(CommandError,))
     with pytest.raises(Fails, match="wrong argument"):
         fuzz(Strict, examples=5)
+
+
+def test_a_limited_integer_gets_values_between_its_bounds() -> None:
+    kind = Annotated[int, msgspec.Meta(ge=100, lt=200)]
+    assert 110 < find(values_of(kind), lambda number: 110 < number < 190) < 190
 
 
 def test_values_are_shown_as_code() -> None:
