@@ -92,6 +92,8 @@ def fields_of(cls: Any) -> dict[str, Any]:
 
 def aliases_of(cls: Any) -> dict[str, str]:
     """The keys under which pydantic reads the fields that have an alias."""
+    if _is_root(cls):
+        return {}
     aliases = {}
     for name, info in fields_of(cls).items():
         choices = getattr(info.validation_alias, "choices", [info.validation_alias])
@@ -99,7 +101,7 @@ def aliases_of(cls: Any) -> dict[str, str]:
             if isinstance(alias, str):
                 aliases[name] = alias
                 break
-    return {} if _is_root(cls) else aliases
+    return aliases
 
 
 def missing() -> Any:
@@ -295,7 +297,7 @@ def _by_alias(cls: Any, fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def _input(cls: Any, fields: dict[str, Any]) -> Any:
-    """What a model's validator takes. It is a copy, since validators may change it."""
+    """Copy the fields for a model's validator, which may change its input."""
     return deepcopy(fields["root"] if _is_root(cls) else fields)
 
 
