@@ -12,9 +12,11 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.call_watch import POLL_SECONDS
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.stage.stage import BATCH_SLICE_SECONDS
+from pyraft_fast._server.stage.suspects import TIMER_FOR
 from pyraft_fast._server.stage.takeover import WARY_SECONDS
 from pyraft_fast._tools.console import status
 from pyraft_fast.future import Future
@@ -33,6 +35,7 @@ BUSY_SECONDS: Final = 1.0  # in which each node always has slow writes under way
 NEW_CALLERS: Final = 6  # per node, in a burst and again after it
 BURST_SECONDS: Final = 0.03
 HOP_SECONDS: Final = 0.005
+BAD_TIMER_SECONDS: Final = 2 * Settings.write_seconds_max  # for a verdict and the next attempt
 # Two polls to announce a call, and a time slice in which the next leader reads no notes.
 UNANNOUNCED_SECONDS: Final = 2 * POLL_SECONDS + BATCH_SLICE_SECONDS
 # The longest time without a successful probe, where that is less than STUCK_SECONDS.
@@ -110,6 +113,7 @@ class Progress:
         if len(others) < 2 or not names:
             return
         name = self.choice(names)
+        self._wait_for_bad_timers()
         if name == "hung program":  # after a takeover, the next one is slower on purpose
             world.run(world.now + 2 * WARY_SECONDS, lambda: not any(map(_is_wary, others)))
         simulation.log_event("", "one trouble: %s", name)
@@ -148,6 +152,19 @@ class Progress:
         simulation.nemesis.is_careless, self.spared = False, None
         simulation.nemesis.heal()
         simulation.finish_again()
+
+    def _wait_for_bad_timers(self) -> None:
+        """A timer that still hangs in a child would come back as a second trouble.
+
+        Bad calls are harmless at this point, so its next attempt ends it.
+        """
+        world, members = self.world, self.simulation.members()
+        if not any(map(_tests_timer, members)):
+            return
+        deadline = world.now + BAD_TIMER_SECONDS
+        while any(map(_has_timers, members)):
+            require(world.now < deadline, "a timer that has hung runs again")
+            world.run(world.now + PROBE_SECONDS)
 
     def _voters(self) -> list[Machine]:
         """The leader comes first."""
@@ -202,6 +219,16 @@ class Progress:
 
 def _is_wary(machine: Machine) -> bool:
     return machine.is_up and machine.service.shard.takeover.is_wary
+
+
+def _tests_timer(machine: Machine) -> bool:
+    trials = machine.service.shard.supervisor.trials.pending if machine.is_up else ()
+    return any(call.command.startswith(TIMER_FOR) for call in trials)
+
+
+def _has_timers(machine: Machine) -> bool:
+    fields = machine.service.timers.counts if machine.is_up else ()
+    return any(one["waiting"] for one in fields if one["field"] == "office.timers")
 
 
 def _health(answers: dict[Machine, Future]) -> str:
