@@ -1,8 +1,9 @@
-/* Decodes UTF-8 like Python's "surrogateescape", where each invalid byte becomes a lone
- * surrogate, but four times as fast if there are many such bytes.
+/* Converts UTF-8 like Python's "surrogateescape", where each invalid byte is a lone surrogate, but
+ * several times as fast if there are many such bytes.
  *
- * Binary values (images, compressed or encrypted data) are full of them. Short inputs, and those
- * that start as valid text, are left to Python. */
+ * Binary values (images, compressed or encrypted data) are full of them. A processor cannot predict
+ * a branch on a random byte, so the loops take only branches that are rare in such data. Short
+ * inputs, and those that start as valid text, are left to Python. */
 #ifndef PYRAFT_FAST_ESCAPED_UTF8_H
 #define PYRAFT_FAST_ESCAPED_UTF8_H
 
@@ -16,6 +17,11 @@
 #define ESCAPED_PREFIX 256 /* so are those with no invalid byte in this prefix */
 
 static inline int escaped_follows(unsigned char byte) { return (byte & 0xC0) == 0x80; }
+
+/* Whether a multibyte character may start with these two bytes. */
+static inline int escaped_may_start(unsigned first, unsigned second) {
+    return ((first << 8 | second) & 0xC0C0) == 0xC080;
+}
 
 /* The length of the valid multibyte character at `p`, or 0. */
 static inline int escaped_length(const unsigned char *p, const unsigned char *end) {
@@ -46,8 +52,10 @@ static inline int escaped_is_any(const unsigned char *p, const unsigned char *en
 }
 
 static inline int escaped_has_four(const unsigned char *p, const unsigned char *end) {
-    for (; p < end; p++)
-        if (*p >= 0xF0 && escaped_length(p, end) == 4) return 1;
+    for (; end - p >= 4; p++) {
+        uint32_t bytes = (uint32_t)p[0] << 24 | p[1] << 16 | p[2] << 8 | p[3];
+        if ((bytes & 0xF8C0C0C0u) == 0xF0808080u && escaped_length(p, end) == 4) return 1;
+    }
     return 0;
 }
 
@@ -60,7 +68,7 @@ static inline Py_ssize_t escaped_fill(
     Py_UCS4 bits = 0;
     while (p < end) {
         Py_UCS4 byte = *p;
-        int length = byte < 0xC2 ? 0 : escaped_length(p, end);
+        int length = p + 1 < end && escaped_may_start(byte, p[1]) ? escaped_length(p, end) : 0;
         if (length == 0) { /* itself, or its escape */
             byte |= (byte >> 7) * 0xDC00u;
             bits |= byte;
@@ -98,8 +106,7 @@ static inline int escaped_round_trips(PyObject *text) {
         if ((one - 0xD800u < 0x800u) != is_byte) return 0;
         bytes[3] = bytes[2], bytes[2] = bytes[1], bytes[1] = bytes[0];
         bytes[0] = (unsigned char)(one * is_byte);
-        if (((bytes[0] >= 0xC2) & escaped_follows(bytes[1])) && escaped_length(bytes, bytes + 4))
-            return 0;
+        if (escaped_may_start(bytes[0], bytes[1]) && escaped_length(bytes, bytes + 4)) return 0;
     }
     return 1;
 }
@@ -128,6 +135,59 @@ static inline PyObject *escaped_decode(const char *data, Py_ssize_t size) {
         return NULL;
     }
     return text;
+}
+
+/* Whether a str is long enough, and has an escaped byte in its prefix. */
+static inline int escaped_is_binary(PyObject *text) {
+    Py_ssize_t length = PyUnicode_GET_LENGTH(text);
+    const void *data = PyUnicode_DATA(text);
+    int kind = PyUnicode_KIND(text);
+    if (kind == PyUnicode_1BYTE_KIND || length < ESCAPED_LEAST) return 0;
+    for (Py_ssize_t at = 0; at < Py_MIN(length, ESCAPED_PREFIX); at++)
+        if (PyUnicode_READ(kind, data, at) - 0xDC80u < 0x80u) return 1;
+    return 0;
+}
+
+/* Encode a str into `out`. Returns the end, or NULL for a surrogate that stands for no byte. */
+static inline char *escaped_write(PyObject *text, char *out) {
+    Py_ssize_t length = PyUnicode_GET_LENGTH(text);
+    const void *data = PyUnicode_DATA(text);
+    int kind = PyUnicode_KIND(text);
+    for (Py_ssize_t at = 0; at < length; at++) {
+        Py_UCS4 one = PyUnicode_READ(kind, data, at);
+        if (one >> 8 == (one >> 7 & 1) * 0xDCu) { /* ASCII, or an escaped byte */
+            *out++ = (char)one;
+            continue;
+        }
+        if (one < 0x800) {
+            *out++ = (char)(0xC0 | one >> 6);
+        } else if (one < 0x10000) {
+            if (one - 0xD800u < 0x800u) return NULL;
+            *out++ = (char)(0xE0 | one >> 12);
+            *out++ = (char)(0x80 | (one >> 6 & 0x3F));
+        } else {
+            *out++ = (char)(0xF0 | one >> 18);
+            *out++ = (char)(0x80 | (one >> 12 & 0x3F));
+            *out++ = (char)(0x80 | (one >> 6 & 0x3F));
+        }
+        *out++ = (char)(0x80 | (one & 0x3F));
+    }
+    return out;
+}
+
+/* The bytes of a str, or NULL with Python's own error set. */
+static inline PyObject *escaped_encode(PyObject *text) {
+    if (PyUnicode_Check(text) && escaped_is_binary(text)) {
+        int char_bytes_max = PyUnicode_KIND(text) == PyUnicode_2BYTE_KIND ? 3 : 4;
+        Py_ssize_t size_max = PyUnicode_GET_LENGTH(text) * char_bytes_max;
+        PyObject *data = PyBytes_FromStringAndSize(NULL, size_max);
+        char *end;
+        if (data == NULL) return NULL;
+        end = escaped_write(text, PyBytes_AS_STRING(data));
+        if (end != NULL) return _PyBytes_Resize(&data, end - PyBytes_AS_STRING(data)) ? NULL : data;
+        Py_DECREF(data);
+    }
+    return PyUnicode_AsEncodedString(text, "utf-8", "surrogateescape");
 }
 
 #endif

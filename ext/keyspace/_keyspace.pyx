@@ -50,7 +50,6 @@ from cpython.sequence cimport PySequence_Fast_GET_ITEM, PySequence_Fast_GET_SIZE
 from cpython.set cimport PyFrozenSet_Check, PySet_Check, PySet_GET_SIZE
 from cpython.tuple cimport PyTuple_Check
 from cpython.unicode cimport (
-    PyUnicode_AsEncodedString,
     PyUnicode_Check,
     PyUnicode_DATA,
     PyUnicode_GET_LENGTH,

@@ -13,6 +13,7 @@ cdef extern from "Python.h":
     void Py_LeaveRecursiveCall()
 
 cdef extern from "escaped_utf8.h":
+    bytes escaped_encode(object text)
     bint escaped_round_trips(object text)
 
 cdef enum:  # what a value is

@@ -68,7 +68,7 @@ cdef class StringView:
             self.data, self.size = <const char*> PyUnicode_DATA(value), PyUnicode_GET_LENGTH(value)
         else:
             if type(value) is not bytes:
-                value = PyUnicode_AsEncodedString(value, "utf-8", "surrogateescape")
+                value = escaped_encode(value)
             self.data, self.size = PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value)
         self.owner = value
 

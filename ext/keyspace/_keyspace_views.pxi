@@ -74,7 +74,7 @@ cdef inline object encoded(str word, Text* text):
     if PyUnicode_IS_ASCII(word):
         text[0] = Text(<Cursor> PyUnicode_DATA(word), PyUnicode_GET_LENGTH(word))
         return word
-    data = PyUnicode_AsEncodedString(word, "utf-8", "surrogateescape")
+    data = escaped_encode(word)
     text[0] = Text(<Cursor> PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
     return data
 

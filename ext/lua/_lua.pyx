@@ -12,7 +12,6 @@ only. If a reply exceeds the memory limit, the script's next allocation fails.
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
-from cpython.unicode cimport PyUnicode_AsEncodedString
 from libc.math cimport INFINITY, fabs, floor, isfinite, isnan, trunc
 from libc.stddef cimport ptrdiff_t
 from libc.stdint cimport INT8_MIN, INT16_MIN, INT32_MIN, UINT8_MAX, UINT16_MAX, UINT32_MAX
@@ -37,6 +36,9 @@ cdef extern from "Python.h":
 
 cdef extern from "resp_bytes.h":
     int resp_hex(char digit) noexcept
+
+cdef extern from "escaped_utf8.h":
+    bytes escaped_encode(object text)
 
 cdef extern from "word_text.h":
     str word_text(const char* p, Py_ssize_t size)

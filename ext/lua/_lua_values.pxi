@@ -83,7 +83,7 @@ cdef int push_text(lua_State* lua, str value) except -1:
             lua, <const char*> PyUnicode_1BYTE_DATA(value), PyUnicode_GET_LENGTH(value)
         )
     else:
-        data = PyUnicode_AsEncodedString(value, "utf-8", "surrogateescape")
+        data = escaped_encode(value)
         lua_pushlstring(lua, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
     return 0
 

@@ -43,7 +43,6 @@ include "limits.pxi"
 
 cdef extern from "Python.h":
     const Py_ssize_t PY_SSIZE_T_MAX
-    object PyUnicode_AsEncodedString(object text, const char* encoding, const char* errors)
     object PyUnicode_DecodeUTF8(const char* data, Py_ssize_t size, const char* errors)
     object PyMemoryView_FromObject(object owner)
     long long PyLong_AsLongLongAndOverflow(object number, int* overflow) except? -1
@@ -51,6 +50,9 @@ cdef extern from "Python.h":
     PyObject* Py_True
     PyObject* _PyType_Lookup(PyTypeObject* kind, object name)
     object PyUnicode_FromStringAndSize(const char* data, Py_ssize_t size)
+
+cdef extern from "escaped_utf8.h":
+    bytes escaped_encode(object text)
 
 cdef extern from "float_text.h":
     enum: FLOAT_TEXT_MAX

@@ -96,7 +96,7 @@ cdef inline int put_bulk(Out* out, const char* data, Py_ssize_t size) except -1:
 
 
 cdef bytes utf8(object text):
-    return PyUnicode_AsEncodedString(text, "utf-8", "surrogateescape")
+    return escaped_encode(text)
 
 
 cdef int put_wide_text(Out* out, object text) except -1:

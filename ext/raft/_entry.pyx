@@ -46,7 +46,6 @@ from cpython.ref cimport Py_DECREF, Py_INCREF
 from cpython.sequence cimport PySequence_Fast_GET_ITEM, PySequence_Fast_GET_SIZE
 from cpython.tuple cimport PyTuple_Check
 from cpython.unicode cimport (
-    PyUnicode_AsEncodedString,
     PyUnicode_Check,
     PyUnicode_GET_LENGTH,
 )

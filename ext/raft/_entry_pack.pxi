@@ -10,6 +10,9 @@ cdef enum:
     CAPACITY_KEPT = 2 << 20
 
 
+cdef extern from "escaped_utf8.h":
+    bytes escaped_encode(object text)
+
 cdef extern from "Python.h":
     PyObject* new_bytes "PyBytes_FromStringAndSize"(const char* data, Py_ssize_t size) except NULL
     unsigned char* data_of "(unsigned char*) PyBytes_AS_STRING"(PyObject* whole)
@@ -214,7 +217,7 @@ cdef inline int put_text(Out* out, const void* data, Py_ssize_t size) except -1:
 cdef int pack_wide_text(Out* out, object value, int depth) except -1:
     cdef bytes data
     try:
-        data = PyUnicode_AsEncodedString(value, "utf-8", "surrogateescape")
+        data = escaped_encode(value)
     except UnicodeEncodeError:
         return refuse(out, depth, "a str with a lone surrogate cannot be put into the log")
     return put_text(out, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))

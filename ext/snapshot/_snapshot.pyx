@@ -27,7 +27,7 @@ from cpython.object cimport Py_TYPE, PyObject, PyTypeObject, visitproc
 from cpython.ref cimport Py_DECREF, Py_XDECREF, Py_XINCREF
 from cpython.sequence cimport PySequence_Fast_GET_ITEM, PySequence_Fast_GET_SIZE
 from cpython.tuple cimport PyTuple_Check
-from cpython.unicode cimport PyUnicode_AsEncodedString, PyUnicode_Check, PyUnicode_GET_LENGTH
+from cpython.unicode cimport PyUnicode_Check, PyUnicode_GET_LENGTH
 from libc.stdint cimport intptr_t, uint32_t
 from libc.string cimport memcpy, memmove
 

@@ -190,7 +190,7 @@ cdef int write_long_text(Writer* writer, PyObject* text) except -1:
 cdef bytes encoded_slice(PyObject* text, Py_ssize_t start):
     piece = text_slice(text, start, start + SLICE_LENGTH)
     try:
-        return PyUnicode_AsEncodedString(piece, "utf-8", "surrogateescape")
+        return escaped_encode(piece)
     except UnicodeEncodeError:
         raise CommandError("a str with a lone surrogate cannot be put into the log") from None
 

@@ -66,6 +66,16 @@ def test_texts_stay_as_small_as_python_makes_them(text: str) -> None:
         judge((text * count).encode())
 
 
+@pytest.mark.parametrize("last", [0xFFFF, 0x10FFFF])
+def test_every_character_survives_among_binary_data(last: int) -> None:
+    text = "".join(map(chr, [*range(0xD800), *range(0xE000, last + 1)]))
+    judge(b"\xff" + text.encode())
+
+
+def test_every_pair_of_bytes_survives() -> None:
+    judge(b"".join(b"\xff%s\x80\x80" % pair.to_bytes(2, "big") for pair in range(0x10000)))
+
+
 def test_a_surrogate_that_is_no_byte_is_refused() -> None:
     for lone in ("\ud800", "\udc7f", "\udd00", "\udfff"):
         for word in (lone, "\udcff" * 100 + lone, lone + "\U0001f600" * 100):
