@@ -18,13 +18,36 @@ UNSENDABLE: Final = re.compile(rb"returned an? (\w+), which has no RESP form")
 
 
 def warn_if_unsendable(command: object, answer: object) -> None:
-    """A test gets any object that a handler returns, where a real client would get an error."""
+    """A test gets any object that a handler returns, but a real client only its RESP form."""
     if match := UNSENDABLE.search(encode(answer, 3)):
         warnings.warn(
             f"{command} answers with a {match[1].decode()}, so a real client would get an error "
             "after it has run; return numbers, strings, lists and dicts",
             stacklevel=3,
         )
+    elif _has_true_field(answer):
+        warnings.warn(
+            f"{command} answers with True inside a dict, which a real client would get as 'OK'; "
+            "return 1 there, or json.dumps(...) of the dict",
+            stacklevel=3,
+        )
+
+
+def _has_true_field(answer: object) -> bool:
+    """True in a list does not count, since a transaction's answer has one for each OK."""
+    unseen, seen = [answer], set()
+    while unseen:
+        value = unseen.pop()
+        if id(value) in seen:
+            continue
+        seen.add(id(value))
+        if isinstance(value, dict):
+            if any(field is True for field in value.values()):
+                return True
+            unseen += value.values()
+        elif isinstance(value, (list, tuple)):
+            unseen += value
+    return False
 
 
 class Time(Protocol):
