@@ -9,10 +9,13 @@ The same pass deletes the removed fields that a class names in `drops`.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from hashlib import blake2b
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._limits import KIB
+from pyraft_fast._native._entry import packb
 from pyraft_fast.machines._classes.timers import TimerTable
 from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._values.unknown_fields import rewritten, without_dropped
@@ -21,8 +24,14 @@ from pyraft_fast.machines._versions.release import Release
 
 PAGE_NAMES: Final = 1000  # a few milliseconds
 PAGE_BYTES: Final = 128 * KIB
+HASH_BYTES: Final = 16
 # The number of items so far, a store's title, and the name, old value and new value of some items.
 Page: TypeAlias = tuple[int, str, list[Any]]
+
+
+def hashed(stored: Any) -> list[bytes]:
+    """The short form of an old value in a page. It is a list, which no stored value is."""
+    return [blake2b(packb(stored), digest_size=HASH_BYTES).digest()]
 
 
 def fills(release: Release, field: str, is_urgent: bool = False) -> Iterator[Page]:
@@ -39,6 +48,7 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
     """
     items: list[Any] = []
     size = 0
+    is_hashed = view.transaction.store.level >= rules.HASHED_FILLS
     for count, name in enumerate(names, 1):
         stored = view.data.get(name)
         try:
@@ -48,7 +58,7 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
         except BaseException:  # SystemExit too; commands that fetch this item report the error
             completed = stored
         if completed != stored:
-            items += [name, stored, completed]
+            items += [name, hashed(stored) if is_hashed else stored, completed]
             size += len(name) + len(stored) + len(completed)
         if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
             yield count, view.title, items

@@ -167,6 +167,22 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
     assert run.migrate()(lambda m: ([*m.t.values()], m.t.is_incomplete)) == (values, False)
 
 
+@pytest.mark.parametrize(("level", "copies"), [(6, 2), (7, 1)])
+def test_a_fill_sends_items_once_and_skips_those_that_changed(level: int, copies: int) -> None:
+    text = "body " * 200
+    first, second = account(("text", str)), account(("text", str), EUROS)
+    old = Bench(machine({"t": dict[str, first]}), level=level).migrate()
+    old(lambda m: m.t.update({name: first(1, text) for name in "abc"}))
+    run = Bench(machine({"t": dict[str, second]}), before=old, level=level)
+    ((_, title, items),) = fills(run.lineage.newest, "t")
+    assert repr(items).count(text) == 3 * copies  # release 0.6 needs the old values
+
+    run(lambda m: (m.t.update(b=second(7, "new")), m.t.pop("c")))
+    run.versions.apply(run.node, step_words(run.lineage, "migrate", "fill", title, items))
+    assert run(lambda m: dict(m.t)) == {"a": second(1, text), "b": second(7, "new")}
+    assert not any(items for _, _, items in fills(run.lineage.newest, "t"))
+
+
 def test_a_write_stores_the_generated_default_that_it_sees_or_is_refused() -> None:
     def upgraded(old: Any, new: Any) -> Bench:
         first = Bench(machine({"t": dict[str, old]})).migrate()
