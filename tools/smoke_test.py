@@ -6,6 +6,7 @@ They replicate, run a script, snapshot and restart. This needs only the package 
 from __future__ import annotations
 
 import contextlib
+import random
 import re
 import socket
 import subprocess
@@ -22,6 +23,8 @@ CHECKOUT = Path(__file__).resolve().parents[1]
 COMMAND = Path(sys.executable).with_name("pyraft-fast")
 HOST = "127.0.0.1"
 WAIT_SECONDS = 60
+# Below the ephemeral ports, which any outgoing connection may take before a node listens.
+PORTS = range(20_000, 30_000)
 
 
 def free_ports(count: int) -> list[int]:
@@ -29,10 +32,10 @@ def free_ports(count: int) -> list[int]:
     ports: list[int] = []
     with contextlib.ExitStack() as held:
         while len(ports) < count:
-            port = held.enter_context(socket.create_server((HOST, 0))).getsockname()[1]
-            with contextlib.suppress(OSError, OverflowError):
-                held.enter_context(socket.create_server((HOST, port + 1)))
-                held.enter_context(socket.create_server((HOST, port + 2)))
+            port = random.choice(PORTS)
+            with contextlib.suppress(OSError):
+                for offset in range(3):
+                    held.enter_context(socket.create_server((HOST, port + offset)))
                 ports.append(port)
     return ports
 
