@@ -5,6 +5,7 @@
 DIR holds another build of the package to measure instead. Fifty clients send in lockstep while the
 node is suspended, so batches have the same size in every run, however busy the machine is.
 The flags go to the node: `. --group 0` includes the slot checks of a cluster with several groups.
+Such a cluster takes no handlers, so their rows are left out.
 """
 
 import hashlib
@@ -29,6 +30,7 @@ SCRIPT = "return redis.call('set', KEYS[1], ARGV[1])"
 SHA = hashlib.sha1(SCRIPT.encode()).hexdigest()
 NUMBERS, UNTIL_MS = count(1), int(time.time() + 3000) * 1000
 PROGRAM = """
+import sys
 from pyraft_fast import Machine, raft, read, write
 
 class Notes(Machine):
@@ -47,7 +49,8 @@ def put(node, words):
     return len(words[2])
 
 node = raft.make_default_node(machines=[Notes])
-node.worker.handler["put"] = [put, "we", 2, 2]
+if "--group" not in sys.argv:
+    node.worker.handler["put"] = [put, "we", 2, 2]
 raise SystemExit(node.run())
 """
 # For each workload: the commands for one key, and their replies.
@@ -112,11 +115,13 @@ def main():
         address = "127.0.0.1", node.port
         clients = [stack.enter_context(socket.create_connection(address)) for _ in range(CLIENTS)]
         control(process, "--instr=on")
-        for name in WORKLOADS:
+        names = [name for name in WORKLOADS if name != "handler" or "--group" not in command]
+        for name in names:
             for depth in (1, 16):
                 print(measure(process, folder, clients, name, depth), flush=True)
         for name in ("SET", "EVALSHA", "handler", "machine"):
-            print(measure(process, folder, clients[:1], name, 1), flush=True)
+            if name in names:
+                print(measure(process, folder, clients[:1], name, 1), flush=True)
         listener = stack.enter_context(socket.create_connection(address))
         listener.sendall(b"HELLO 3\r\nCLIENT TRACKING ON BCAST\r\n")
         print(measure(process, folder, clients, "SET", 16), "with broadcast tracking")
