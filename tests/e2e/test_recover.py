@@ -61,9 +61,9 @@ def test_a_survivor_becomes_a_cluster_that_others_join(
     shutil.rmtree(gone.folder)
     eventually(lambda: not survivor.info()["raft_leader_id"], what=survivor.text)
     with survivor.client() as client:
-        with pytest.raises(redis.exceptions.ClusterDownError):
+        with pytest.raises(redis.exceptions.ClusterDownError, match="no leader"):
             client.set("key", "without a majority")
-        with pytest.raises(redis.exceptions.ClusterDownError):
+        with pytest.raises(redis.exceptions.ClusterDownError, match="no majority"):
             client.get("key")
     old_cluster = survivor.info()["raft_cluster_id"]
     refused = recover(survivor, "--yes")
