@@ -26,6 +26,7 @@ PREVIOUS: Final = {
     4: "48f8801",
     5: "24f33f1",
     6: "834722e",
+    7: "005cfcc",
 }
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """

@@ -24,17 +24,18 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 7  # the highest level that this release supports
+LEVEL: Final = 8  # the highest level that this release supports
 LEVEL_MIN: Final = 5  # lower levels are replayed, but take no new writes
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
 # reserved for traffic between nodes, so no worker has this offset.
 SYSTEM_OFFSET: Final = 1
 # The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
-# Releases 0.5 and 0.6 would accept any level. They stop at the entry that comes with the rise.
+# Releases from 0.5 on would accept any level. They stop at the entry that comes with the rise.
 NEEDS_RELEASE: Final = {
     6: "this cluster needs release 0.6 or later",
     7: "this cluster needs release 0.7 or later",
+    8: "this cluster needs release 0.8 or later",
 }
 AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine

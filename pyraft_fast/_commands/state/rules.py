@@ -46,3 +46,5 @@ EXACT_VALUES: Final = 7  # a time is stored with its offset; pydantic checks its
 SMALL_IMAGES: Final = 7  # a script's heap has only what it names; its codecs are written in C
 LONG_SCRIPT_REPLIES: Final = 7  # a script can get a reply of more than 1,048,576 elements
 HASHED_FILLS: Final = 7  # an entry that stores a default names the old value by its hash
+
+# Level 8, release 0.8
