@@ -48,3 +48,4 @@ LONG_SCRIPT_REPLIES: Final = 7  # a script can get a reply of more than 1,048,57
 HASHED_FILLS: Final = 7  # an entry that stores a default names the old value by its hash
 
 # Level 8, release 0.8
+UNUSABLE_BOUNDS: Final = 8  # in a write that a handler calls, indexes ignore no bound

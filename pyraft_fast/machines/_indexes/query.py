@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._commands.state.rules import EXACT_QUERIES
+from pyraft_fast._commands.state.rules import EXACT_QUERIES, UNUSABLE_BOUNDS
 from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._native._index import SortedEntries, name_in, sort_key
 from pyraft_fast.errors import CommandError
@@ -59,7 +59,7 @@ class Query:
         first = self._bound(equal, low)
         last = first if high is low else self._bound(equal, high)
         if first is None or last is None:
-            if self._has_none or self._source.count(b"", TOP):
+            if not self._drops_bounds() or self._has_none or self._source.count(b"", TOP):
                 fields = " and ".join(self._order.layout.fields) or "its values"
                 raise TypeError(f"the bound of an index over {fields} has another type")
             first, last = first or b"", last or b""
@@ -77,9 +77,11 @@ class Query:
         prefix, parts = b"", equal + (tuple(given) if isinstance(given, tuple) else (given,))
         if not steps and parts != (None,):
             raise TypeError("an index by key takes no value or range; look the key up in its dict")
-        for at in range(min(len(parts), len(steps))):
+        for at in range(len(parts)):
             part = parts[at]
-            if part is None and at >= len(equal):
+            if at == len(steps) or (part is None and at >= len(equal)):
+                if given is not None:
+                    self._refuse_unused(parts, at)
                 break
             if part != part:
                 raise CommandError("NaN cannot be a bound of an index")
@@ -89,6 +91,28 @@ class Query:
                 return None
             prefix += key
         return prefix
+
+    def _refuse_unused(self, parts: tuple[Any, ...], used_count: int) -> None:
+        """Raise TypeError for a value that cannot narrow the range."""
+        unused = [part for part in parts[used_count:] if part is not None]
+        if not unused or self._drops_bounds():
+            return
+        name = self._order.name
+        layout = self._order.layout
+        fields = " and ".join(layout.fields) or "its values"
+        if used_count == len(layout.steps):
+            raise TypeError(
+                f"{name} is sorted only by {fields}, so it has no field to compare with "
+                f"{unused[0]!r:.100}. Add that field to the index"
+            )
+        raise TypeError(
+            f"{name} is sorted by {fields}, so a bound cannot have {unused[0]!r:.100} after None. "
+            "Give the earlier fields too, or use an index without them"
+        )
+
+    def _drops_bounds(self) -> bool:
+        """Whether the running write must ignore an unusable bound, as an earlier release did."""
+        return is_replayed_below(self._table.transaction, UNUSABLE_BOUNDS)
 
     def _standard(self, bound: Any) -> Any:
         """Turn a number of numpy into Python's."""

@@ -66,6 +66,52 @@ def test_a_lone_positional_bound_stays_a_range_and_warns_once(method, caplog):
     assert f"by[value].{method}()" in warning and f"by.{method}(low=value)" in warning
 
 
+@pytest.mark.parametrize("method", ["values", "keys", "items", "count", "page", "page_items"])
+@pytest.mark.parametrize("side", ["low", "high"])
+def test_a_bound_that_cannot_narrow_the_range_is_refused(method, side):
+    def ask(subscript, bound):
+        return run(lambda m: getattr(m.by[subscript], method)(**{side: bound}))
+
+    run = users()
+    for subscript, bound in [(("zoo", "x"), 0), ("zoo", ("x", 0)), ((), ("zoo", "x", None, 0))]:
+        with pytest.raises(TypeError, match=r"only by tenant and token, .* to compare with 0"):
+            ask(subscript, bound)
+    with pytest.raises(TypeError, match="cannot have 'x' after None"):
+        ask((), (None, "x"))
+    assert ask((), ("zoo", None, None)) == ask((), "zoo")
+
+
+def test_a_write_that_a_handler_calls_drops_such_bounds_below_level_8():
+    def ask(m):
+        return m.by["zoo", "x"].keys(high=0), m.by.keys(high=(None, "a"))
+
+    old, new = users(level=7), users(level=8)
+    with pytest.raises(TypeError):
+        old(ask)  # only the leader runs this one
+    old.store.tracker.is_applying = new.store.tracker.is_applying = True
+    assert old.directly(ask) == ([2], [0, 2])
+    with pytest.raises(TypeError):
+        new.directly(ask)
+
+
+def test_get_refuses_a_value_if_the_subscript_leaves_no_field():
+    rows = [User("shop", "abc"), User("shop", "x")]
+    run = filled(rows, by=Index("t", "tenant"), advised=Index("t", "tenant", "token"))
+    with pytest.raises(TypeError, match="Add that field to the index"):
+        run(lambda m: m.by["shop"].get("x"))
+    assert run(lambda m: m.advised["shop"].get("x")) == rows[1]
+
+
+def test_a_bound_of_another_type_is_refused_in_the_write_that_adds_the_first_items():
+    def add_and_ask(m):
+        m.t[1] = 2026
+        return m.by.keys(high="2022")
+
+    run = Bench(machine({"t": dict[int, int]}, {"by": Index("t")}), level=LEVEL)
+    with pytest.raises(TypeError, match="has another type"):
+        run(add_and_ask)
+
+
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("limit", [None, 0, 3])
 @pytest.mark.parametrize("offset", [0, 2, 299, 300, 2**70])
