@@ -9,15 +9,31 @@ venv=$2
 wanted=${3:-}
 missing=""
 packages=""
+is_needed=""
 
-need() { # need WHAT PACKAGES...: remember what is missing and where Debian has it
+has() {
+    command -v "$1" >/dev/null 2>&1
+}
+
+want() { # want WHAT PACKAGES...: remember what is missing and where Debian has it
     missing="$missing${missing:+, }$1"
     shift
     packages="$packages $*"
 }
 
+need() { # the same, for what we cannot do without
+    is_needed=1
+    want "$@"
+}
+
+go_on_without() { # go_on_without MESSAGE
+    echo "$1" >&2
+    [ -z "$is_needed" ] || exit 1
+    echo "the tests that need these will be skipped" >&2
+}
+
 new_enough() {
-    command -v "$1" >/dev/null 2>&1 &&
+    has "$1" &&
         "$1" -c 'import sys; sys.exit(sys.version_info < (3, 10))' >/dev/null 2>&1
 }
 
@@ -53,25 +69,32 @@ short=$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])')
 
 "$python" -c 'import venv, ensurepip' >/dev/null 2>&1 || need "Python's venv module" "python$short-venv"
 [ "${CC:-}" = clang ] && compiler=clang || compiler=gcc
-command -v "${CC:-cc}" >/dev/null 2>&1 || need "a C compiler" $compiler libc6-dev
+has "${CC:-cc}" || need "a C compiler" $compiler libc6-dev
 "$python" -c 'import os, sys, sysconfig
 sys.exit(not os.path.exists(os.path.join(sysconfig.get_paths()["include"], "Python.h")))' ||
     need "Python's C headers" "python$short-dev"
 if [ "$purpose" = test ]; then
-    command -v redis-server >/dev/null 2>&1 || need redis-server redis-server
-    command -v redis-benchmark >/dev/null 2>&1 || need "redis-benchmark and redis-cli" redis-tools
-    [ -z "${PYRAFT_FAST_TEST_LONG:-}" ] || command -v chromium >/dev/null 2>&1 || need chromium chromium
-    [ -z "${PYRAFT_FAST_POSIX:-}" ] || command -v ps >/dev/null 2>&1 || need ps procps
-    if [ -n "${PYRAFT_FAST_TEST_LONG:-}" ]; then
+    if [ -z "${PYRAFT_FAST_POSIX:-}" ]; then
+        has ps || want ps procps
+    else
+        has ps || need ps procps
+    fi
+    if [ -z "${PYRAFT_FAST_TEST_LONG:-}" ]; then
+        has redis-server || has valkey-server || want redis-server redis-server
+        has redis-benchmark || has valkey-benchmark || want "redis-benchmark and redis-cli" redis-tools
+    else
+        has redis-server || need redis-server redis-server
+        has redis-benchmark || need "redis-benchmark and redis-cli" redis-tools
+        has chromium || need chromium chromium
         [ -e /usr/share/java/zookeeper.jar ] || need ZooKeeper libzookeeper-java
         [ -e /usr/share/java/curator-recipes.jar ] || need "Apache Curator" libcurator-recipes-java
-        command -v musl-gcc >/dev/null 2>&1 || need musl musl-tools
-        command -v javac >/dev/null 2>&1 || need "a JDK" default-jdk-headless
+        has musl-gcc || need musl musl-tools
+        has javac || need "a JDK" default-jdk-headless
     fi
 fi
 
 if [ -n "$missing" ]; then
-    if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null 2>&1; then
+    if [ "$(id -u)" = 0 ] && has apt-get; then
         echo "installing with apt-get: $missing"
         # A freshly installed redis-server would start a service of its own: forbid that.
         policy=/usr/sbin/policy-rc.d
@@ -85,13 +108,9 @@ if [ -n "$missing" ]; then
         { apt-get update -qq &&
             DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $packages >/dev/null; } || status=$?
         [ -z "$ours" ] || rm -f "$ours"
-        if [ "$status" != 0 ]; then
-            echo "apt-get could not install:$packages" >&2
-            exit 1
-        fi
+        [ "$status" = 0 ] || go_on_without "apt-get could not install:$packages"
     else
-        echo "missing: $missing. On Debian or Ubuntu: sudo apt-get install$packages" >&2
-        exit 1
+        go_on_without "missing: $missing. On Debian or Ubuntu: sudo apt-get install$packages"
     fi
 fi
 

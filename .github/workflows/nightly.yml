@@ -5,6 +5,8 @@ on:
   workflow_dispatch:
 permissions:
   contents: read
+env:
+  PYRAFT_FAST_TEST_STRICT: "1" # a test that lacks Redis 7.0 or ps fails, instead of being skipped
 
 jobs:
   test-long:

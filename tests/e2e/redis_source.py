@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -13,6 +12,7 @@ import pytest
 import redis
 
 from tests.e2e.cluster import LOOPBACK, connect, eventually, free_port
+from tests.support.peers import KNOWN, require_program, require_version
 
 
 @pytest.fixture
@@ -24,8 +24,7 @@ def source(tmp_path: Path) -> Iterator[redis.Redis]:
 
 @contextlib.contextmanager
 def redis_server(folder: Path, *flags: str) -> Iterator[redis.Redis]:
-    program = shutil.which("redis-server")
-    assert program is not None, "redis-server is not installed"
+    program = require_program("redis-server")
     port = free_port()
     folder.mkdir()
     process = subprocess.Popen(
@@ -48,6 +47,7 @@ def redis_server(folder: Path, *flags: str) -> Iterator[redis.Redis]:
     client = connect(port)
     try:
         eventually(client.ping)
+        require_version(client, *KNOWN, because="its differences are not known")
         yield client
     finally:
         client.close()

@@ -7,7 +7,6 @@ import os
 import pty
 import re
 import select
-import shutil
 import struct
 import subprocess
 import sys
@@ -18,6 +17,7 @@ import pytest
 
 from tests.e2e.cluster import Cluster, Node, eventually
 from tests.e2e.redis_py import CLIENTS, VERSIONS
+from tests.support.peers import require_program
 from tests.support.samples import smoke
 
 # Run with each redis-py: connect with the defaults, write, read, expire, pipeline, and report.
@@ -90,8 +90,7 @@ def test_each_redis_py_works_with_leader_and_follower(three: Cluster, version: s
 
 
 def cli(port: int, *words: str, **options: object) -> str:
-    program = shutil.which("redis-cli")
-    assert program, "redis-cli is missing: apt-get install redis-tools"
+    program = require_program("redis-cli")
     done = subprocess.run(
         [program, "-p", str(port), *words],
         capture_output=True, text=True, timeout=60, **options,

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -31,6 +30,7 @@ from tests.e2e.cluster import (
     with_ports,
 )
 from tests.support.deployment import unit
+from tests.support.peers import require_program
 
 DOCS = ROOT / "docs"
 BLOCKS = re.findall(r"```sh\n(.*?)```", (DOCS / "production.md").read_text(), re.DOTALL)
@@ -52,8 +52,7 @@ def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
     program.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} -m pyraft_fast "$@"\n')
     program.chmod(0o755)
     path = f"{program.parent}:{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
-    server = shutil.which("redis-server")
-    assert server is not None, "redis-server is not installed"
+    server = require_program("redis-server")
     folder = tmp_path / "redis"
     source = subprocess.Popen(
         [server, "--port", str(ports["6379"]), "--bind", LOOPBACK, "--save", "", "--dir", folder],

@@ -14,6 +14,7 @@ import pytest
 
 from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually, free_port, with_ports
 from tests.e2e.command_line import Dev, command
+from tests.support.peers import require_program
 
 pytestmark = pytest.mark.smoke
 
@@ -33,6 +34,9 @@ def without_figures(output: str) -> list[str]:
 def test_three_daemons_form_a_cluster_and_take_a_benchmark(tmp_path: Path) -> None:
     ports = {shown: free_port() for shown in PORTS}
     *starts, benchmark = with_ports(block_after("Start a cluster", "sh"), ports).splitlines()
+    benchmark = benchmark.replace(
+        "redis-benchmark", shlex.quote(require_program("redis-benchmark"))
+    )
     (stop,) = re.findall(r"`(kill %.*?)`", README)
     path = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
     with subprocess.Popen(
@@ -63,7 +67,8 @@ def test_a_program_answers_as_shown(name: str, tmp_path: Path) -> None:
             line, _, shown = step.partition("\n")
             tool, *words = shlex.split(with_ports(line, ports), comments=True)
             if tool == "redis-cli":
-                assert subprocess.check_output([tool, "--no-raw", *words], text=True) == shown
+                cli = require_program(tool)
+                assert subprocess.check_output([cli, "--no-raw", *words], text=True) == shown
             else:
                 assert command(*words, "-a", dev.ports[0]) == (0, shown)
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 
 import pytest
 
 from tests.e2e.cluster import Cluster
+from tests.support.peers import require_program
 from tests.support.samples import IS_LONG, sample
 
 RUNS = {
@@ -21,8 +21,7 @@ RUNS = {
 
 def benchmark(port: int, flags: list[str]) -> str:
     """Run redis-benchmark to completion. Fails on an error reply, which aborts the run."""
-    program = shutil.which("redis-benchmark")
-    assert program, "redis-benchmark is missing: apt-get install redis-tools"
+    program = require_program("redis-benchmark")
     result = subprocess.run(
         [program, "-h", "127.0.0.1", "-p", str(port), "-q", *flags],
         capture_output=True,

@@ -17,6 +17,7 @@ import redis
 from pyraft_fast.client import AsyncClient, Client
 from tests.e2e.cluster import PATIENT, Cluster, Node, connect, eventually, free_port
 from tests.support.certificates import Authority
+from tests.support.peers import require_program
 
 SECRET = "the first secret of this cluster"
 NEXT = "the secret that comes after that"
@@ -150,16 +151,20 @@ def test_redis_clients_connect_with_tls_and_a_certificate(secured: Secured) -> N
             for number in range(3000):
                 pipe.set(f"k{number}", number)
             assert all(pipe.execute())
-        told = subprocess.run(
-            ["redis-cli", "-p", str(port), "--tls", "--cacert", files["ssl_ca_certs"],
-             "--cert", files["ssl_certfile"], "--key", files["ssl_keyfile"], "get", "k2999"],
-            capture_output=True, check=True, text=True,
-        )  # fmt: skip
-        assert told.stdout == "2999\n"
         uncertified = {**files, "ssl_certfile": None, "ssl_keyfile": None}
         for options in (uncertified, {}):
             with connect(port, **options) as client, pytest.raises(redis.ConnectionError):
                 client.ping()
+
+
+@pytest.mark.smoke
+def test_redis_cli_connects_with_tls_and_a_certificate(secured: Secured) -> None:
+    files = secured.files("client")
+    words = [require_program("redis-cli"), "--tls", "--cacert", files["ssl_ca_certs"]]
+    words += ["--cert", files["ssl_certfile"], "--key", files["ssl_keyfile"]]
+    for count, port in enumerate(secured.ports, 1):
+        reply = subprocess.check_output([*words, "-p", str(port), "incr", "by cli"], text=True)
+        assert reply == f"{count}\n"
 
 
 async def ask_with_urls(secured: Secured) -> None:

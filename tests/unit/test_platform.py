@@ -17,6 +17,7 @@ from unittest import mock
 import pytest
 
 from pyraft_fast import _platform
+from tests.support.peers import require_program
 
 PARENT = """
 import signal, subprocess, sys
@@ -56,6 +57,8 @@ def test_a_socket_in_a_deep_folder_is_reached_and_names_its_peer(tmp_path: Path)
 
 
 def test_a_child_is_described_until_it_is_gone() -> None:
+    if not _platform.IS_LINUX:
+        require_program("ps")
     with subprocess.Popen(["cat", "-u"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
         os.write(child.stdin.fileno(), b"x")
         assert child.stdout.read(1) == b"x"

@@ -13,6 +13,7 @@ from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import CommandError
 from tests.e2e.cluster import Node, eventually
 from tests.e2e.sharding.nodes import ask, groups, tool
+from tests.support.peers import require_program
 
 pytestmark = pytest.mark.smoke
 
@@ -83,11 +84,13 @@ def test_a_command_that_ran_once_is_still_checked_where_it_is_forbidden(two):
 
 
 def test_redis_cli_and_redis_benchmark_work_in_cluster_mode(two):
+    cli = require_program("redis-cli")
+    benchmark = require_program("redis-benchmark")
     two.wait_for_map()
-    check = subprocess.check_output(["redis-cli", "--cluster", "check", two[0].addr], text=True)
+    check = subprocess.check_output([cli, "--cluster", "check", two[0].addr], text=True)
     assert "All nodes agree" in check and "All 16384 slots covered" in check
     flags = f"--cluster -p {two[0].port} -n 200 -c 4 -q -t set,get,mset".split()
-    out = subprocess.check_output(["redis-benchmark", *flags], text=True, timeout=60)
+    out = subprocess.check_output([benchmark, *flags], text=True, timeout=60)
     assert out.count("requests per second") == 3
 
 

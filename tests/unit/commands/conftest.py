@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import socket
@@ -15,6 +16,7 @@ from typing import Any
 import pytest
 import redis
 
+from tests.support.peers import KNOWN, require_program, require_version
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.redis_versions import is_7_4
 
@@ -32,10 +34,10 @@ def _free_port() -> int:
 
 @pytest.fixture(scope="session")
 def redis_client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    program = shutil.which("redis-server")
-    if program is None:
-        pytest.fail("redis-server is not installed (Debian: apt-get install redis-server)")
-    yield from _serving(program, tmp_path_factory.mktemp("redis"))
+    """The host's Redis or Valkey."""
+    with _serving(require_program("redis-server"), tmp_path_factory.mktemp("redis")) as client:
+        require_version(client, *KNOWN, because="its differences are not known")
+        yield client
 
 
 @pytest.fixture(scope="session")
@@ -44,7 +46,7 @@ def redis_7_4(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     program = os.environ.get("REDIS_7_4") or f"{sys.prefix}/redis-7.4/bin/redis-server"
     if not os.path.exists(program):
         pytest.fail(f"{program} is missing; run `make test-long`, or name Redis 7.4 in REDIS_7_4")
-    for client in _serving(program, tmp_path_factory.mktemp("redis-7.4")):
+    with _serving(program, tmp_path_factory.mktemp("redis-7.4")) as client:
         assert is_7_4(client), f"{program} is not Redis 7.4"
         yield client
 
@@ -52,11 +54,13 @@ def redis_7_4(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
 @pytest.fixture(
     scope="session",
     params=["redis_client", pytest.param("redis_7_4", marks=pytest.mark.long)],
-    ids=["7.0", "7.4"],
+    ids=["installed", "7.4"],
 )
 def reference(request: pytest.FixtureRequest) -> Any:
-    """Redis 7.0, and in the long run also 7.4. `node_like` makes the node that must match it."""
-    return request.getfixturevalue(request.param)
+    """The host's Redis, and in the long run also 7.4. `node_like` makes the matching node."""
+    client = request.getfixturevalue(request.param)
+    require_version(client, "Redis 7.0", "Redis 7.4", because="a node copies only these exactly")
+    return client
 
 
 @pytest.fixture(scope="session")
@@ -65,12 +69,13 @@ def newer_client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     program = os.environ.get("NEWER_SERVER") or shutil.which("valkey-server")
     if program is None:
         pytest.skip("valkey-server is not installed")
-    for client in _serving(program, tmp_path_factory.mktemp("newer")):
+    with _serving(program, tmp_path_factory.mktemp("newer")) as client:
         if not client.command_list(pattern="msetex"):
             pytest.skip(f"{program} is too old")
         yield client
 
 
+@contextlib.contextmanager
 def _serving(program: str, folder: Path) -> Iterator[Any]:
     port = _free_port()
     options = ["--port", str(port), "--bind", "127.0.0.1", "--save", ""]

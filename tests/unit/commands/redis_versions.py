@@ -1,4 +1,4 @@
-"""Every known difference between Redis 7.0, which the quick tests have, and a node.
+"""Every known difference between Redis 7.0, which CI has, and a node.
 
 A node reports version 7.4. Below level 6, its log keeps the answers of 7.0, so each version is
 compared with a node at the level that must match it.
@@ -10,11 +10,12 @@ import re
 from typing import Any
 
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from tests.support.peers import version_of
 from tests.unit.commands.fake_node import FakeNode
 
 
 def is_7_4(client: Any) -> bool:
-    return str(client.info("server")["redis_version"]).startswith("7.4.")
+    return version_of(client) == "Redis 7.4"
 
 
 def node_like(client: Any, level: int = 1, kind: type[FakeNode] = FakeNode) -> Any:

@@ -20,6 +20,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import USER_CHARS_MAX
 from pyraft_fast.errors import RaftException
 from pyraft_fast.machines._machines import Machines
+from tests.support.peers import REDIS_7, VALKEY, require_version
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
 from tests.unit.commands.redis_versions import reworded
@@ -98,7 +99,7 @@ def node() -> FakeNode:
 def their(redis_client: Any) -> Iterator[Any]:
     pool = redis_client.connection_pool.connection_kwargs
     client = redis.Redis(pool["host"], pool["port"], protocol=2, decode_responses=True)
-    client.response_callbacks.clear()
+    client.response_callbacks = {"INFO": client.response_callbacks["INFO"]}
     yield client
     for name in ("u", "copy"):
         client.execute_command("acl", "deluser", name)
@@ -122,6 +123,7 @@ def is_plain(node: FakeNode, words: list[str]) -> bool:
 
 @pytest.mark.parametrize("seed", sample(2, range(40)))
 def test_rules_mean_what_they_mean_to_redis(seed: int, their: Any) -> None:
+    require_version(their, "Redis 7.0", because="later ones flag every user with sanitize-payload")
     rng, node = random.Random(seed), new_node()
     answer(their, "acl", "deluser", "u")
     for step in range(60):
@@ -158,6 +160,8 @@ acl log 1 2; acl log reset; acl save x; acl dryrun default config; acl dryrun de
 
 @pytest.mark.parametrize("line", ASKED.strip().replace("\n", "; ").split("; "))
 def test_acl_subcommands_answer_as_in_redis(line: str, their: Any, node: FakeNode) -> None:
+    if line in ("acl cat", "acl help", "acl load", "acl save"):
+        require_version(their, "Redis 7.0", because="later ones have other texts")
     for name in ("u", "copy"):
         answer(their, "acl", "deluser", name)
     words = line.split()
@@ -174,6 +178,9 @@ def test_generated_passwords_have_as_many_digits_as_asked_for(node: FakeNode) ->
 
 
 def test_commands_are_in_the_categories_of_redis(their: Any, node: FakeNode) -> None:
+    require_version(
+        their, "Redis 7.0", because="later ones have more subcommands, and a blocking WAIT"
+    )
     theirs = {one[0]: set(one[6]) for one in answer(their, "command")}
     ours = {one[0]: set(one[6]) for one in shown(node.run("command"))}
     both = theirs.keys() & ours.keys()
@@ -187,6 +194,7 @@ def test_commands_are_in_the_categories_of_redis(their: Any, node: FakeNode) -> 
 
 
 def test_commands_need_the_rights_to_keys_that_they_need_in_redis(their: Any) -> None:
+    require_version(their, *REDIS_7, "Redis 8.0", because="others differ on DELEX or HGETEX")
     by_option = {"set", "sort", "sort_ro", "georadius", "georadiusbymember"}
     theirs, mine = {}, {}
     for name, *_, specs, _ in answer(their, "command"):
@@ -291,6 +299,7 @@ def test_users_are_bounded(node: FakeNode) -> None:
 
 
 def test_rules_may_name_every_command_of_redis(their: Any, node: FakeNode) -> None:
+    require_version(their, *REDIS_7, "Redis 8.0", *VALKEY, because="others have more commands")
     for name in answer(their, "command", "list"):
         assert node.run("acl", "setuser", "u", "reset", f"+{name}", f"-{name}") == "OK"
     assert node.run("acl", "setuser", "u", "+@all", "-JSON.SET", "-@search", "-migrate") == "OK"
@@ -313,6 +322,7 @@ def test_the_size_of_all_users_follows_every_change(node: FakeNode, monkeypatch)
 
 
 def test_command_info_has_the_flags_and_key_specs_of_redis(their: Any, node: FakeNode) -> None:
+    require_version(their, "Redis 7.0", "Redis 7.2", because="later ones flag WAIT as blocking")
     compared = {"write", "readonly", "denyoom", "admin", "pubsub", "blocking", "fast", "no_auth"}
     compared |= {"movablekeys", "no_mandatory_keys"}
     # Options decide how these use their keys, and our PFCOUNT writes no cache.

@@ -8,12 +8,13 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._entry import packb
 from pyraft_fast._rdb.writer import FORMS, length
 from pyraft_fast.errors import CommandError
+from tests.support.peers import version_of
 from tests.support.twins.rdb_twin import encode_listpack
 from tests.unit.commands.dumps import EDGES, sealed, words_of
 from tests.unit.commands.fake_node import START_MS, FakeNode, shown
@@ -43,6 +44,12 @@ def ours() -> FakeNode:
     node = FakeNode()
     node.store.agree(Agreement(level=2))
     return node
+
+
+def accept_dumps_of(client: Any, node: FakeNode) -> None:
+    """Level 2 refuses the newest formats."""
+    if version_of(client) != "Redis 7.0":
+        node.store.agree(Agreement(LEVEL))
 
 
 def fill(client: Any, rng: random.Random) -> None:
@@ -90,7 +97,8 @@ LOOKS: dict[str, list[list[str]]] = {
     ],
 }  # fmt: skip
 # Idle times depend on when we ask, and radix tree sizes are internal to Redis.
-PASSING = ("idle", "radix-tree-keys", "radix-tree-nodes")
+PASSING = ("idle", "inactive", "radix-tree-keys", "radix-tree-nodes")
+PRODUCER_FIELDS = ("idmp-", "pids-", "iids-")  # of XADD IDMP in Redis 8.6, which a node lacks
 
 
 def plain(value: Any) -> Any:
@@ -122,7 +130,11 @@ def look(ask: Any, key: str) -> list[Any]:
 
 def without_passing(flat: Any) -> dict[str, Any]:
     known = flat if isinstance(flat, dict) else dict(zip(flat[::2], flat[1::2], strict=True))
-    return {name: value for name, value in known.items() if name not in PASSING}
+    return {
+        name: value
+        for name, value in known.items()
+        if name not in PASSING and not name.startswith(PRODUCER_FIELDS)
+    }
 
 
 def asking(client: Any) -> Any:
@@ -141,6 +153,7 @@ def asking(client: Any) -> Any:
 def test_each_side_restores_what_the_other_dumps(
     ours: FakeNode, redis_client: Any, settings: dict[str, Any], seed: int
 ) -> None:
+    accept_dumps_of(redis_client, ours)
     theirs = asking(redis_client)
     for name, value in settings.items():
         redis_client.config_set(name, value)
@@ -183,6 +196,7 @@ def test_values_of_programs_are_dumped_as_redis_holds_them(
 
 
 def test_options_and_errors_are_those_of_redis(ours: FakeNode, redis_client: Any) -> None:
+    accept_dumps_of(redis_client, ours)
     theirs = asking(redis_client)
     redis_client.flushall()
     redis_client.set("a", "value")

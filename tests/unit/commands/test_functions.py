@@ -16,6 +16,7 @@ from pyraft_fast._commands.words import text
 from pyraft_fast._limits import LIBRARIES_BYTES_MAX
 from pyraft_fast._native._rdb import crc64
 from pyraft_fast.errors import StorageError
+from tests.support.peers import REDIS_7, REDIS_8, require_version
 from tests.unit.commands.fake_node import FakeNode, shown
 from tests.unit.commands.random_commands import Command
 from tests.unit.commands.redis_replies import of_redis
@@ -127,6 +128,7 @@ def same(node: FakeNode, client: Any, command: Command) -> None:
 
 
 def test_libraries_are_loaded_or_refused_as_in_redis(ours: FakeNode, redis_client: Any) -> None:
+    require_version(redis_client, *REDIS_7, *REDIS_8, because="one of these ends Valkey 9.1")
     for code in CODES:
         if ours.store.level >= 4 and code.endswith("server"):
             continue  # Valkey has that name
@@ -136,6 +138,7 @@ def test_libraries_are_loaded_or_refused_as_in_redis(ours: FakeNode, redis_clien
 
 
 def test_functions_answer_as_in_redis(ours: FakeNode, redis_client: Any) -> None:
+    require_version(redis_client, *REDIS_7, *REDIS_8, because="Valkey rewords errors")
     for body in BODIES:
         for flags in ("", "flags={'no-writes'}"):
             code = (
@@ -149,11 +152,14 @@ def test_functions_answer_as_in_redis(ours: FakeNode, redis_client: Any) -> None
 
 
 def test_function_subcommands_answer_as_in_redis(ours: FakeNode, redis_client: Any) -> None:
+    require_version(redis_client, "Redis 7.0", because="a dump names its RDB version")
     for command in AROUND:
         same(ours, redis_client, command)
 
 
 def test_each_side_restores_what_the_other_dumps(ours: FakeNode, redis_client: Any) -> None:
+    if ours.store.level == 2:
+        require_version(redis_client, *REDIS_7, because="level 2 refuses the newest formats")
     long = HEAD.replace("lib", "long") + "-- " + "abc " * 9000 + "\n"
     long += "redis.register_function('f', function() return 1 end)"
     redis_client.function_load(TWO)

@@ -8,10 +8,14 @@ import pytest
 
 from pyraft_fast._commands.growth import may_grow, of_text
 from pyraft_fast._commands.spec import SPECS
+from tests.support.peers import REDIS_8, require_version
 from tests.unit.commands.fake_node import FakeNode, shown
 
 
 def test_commands_that_may_grow_are_those_of_redis(node: FakeNode, redis_client: Any) -> None:
+    require_version(
+        redis_client, "Redis 7.0", "Redis 7.2", *REDIS_8, because="others refuse HEXPIRE when full"
+    )
     theirs = redis_client.command()
     names = [name for name in SPECS if name in theirs and node.worker.get_handler(name)]
     ours = {name: flags for name, _, flags, *_ in shown(node.ask("command", "info", *names))}

@@ -17,6 +17,7 @@ from pyraft_fast._legacy.commands import scripts as old_scripts
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import CommandError, NoScript, ReplyError
+from tests.support.peers import REDIS_7, REDIS_8, require_version
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, at_level
 from tests.unit.commands.redis_versions import node_like
@@ -218,6 +219,7 @@ def any_level(node: FakeNode, request) -> None:
 
 @pytest.fixture
 def wire(redis_client):
+    require_version(redis_client, *REDIS_7, *REDIS_8, because="Valkey rewords errors")
     redis_client.flushall()
     redis_client.script_flush()
     made = Wire(redis_client)
@@ -226,7 +228,10 @@ def wire(redis_client):
 
 
 @pytest.mark.parametrize("level", [2, 3, 5])
-def test_scripts_answer_as_those_of_redis(node: FakeNode, wire: Wire, level: int) -> None:
+def test_scripts_answer_as_those_of_redis(
+    node: FakeNode, redis_client, wire: Wire, level: int
+) -> None:
+    require_version(redis_client, "Redis 7.0", because="these levels keep its answers")
     node.store.agree(node.store.agreement._replace(level=level))
     differing = []
     for script in SCRIPTS:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from tests.support.peers import REDIS_7, require_version
 from tests.support.samples import IS_LONG
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.random_commands import FAMILIES, KEYS, Dealer
@@ -11,6 +12,7 @@ from tests.unit.commands.redis_replies import compared, of_redis, ours
 
 
 def test_commands_for_other_types_refuse_a_stream(redis_client: Any) -> None:
+    require_version(redis_client, *REDIS_7, because="later ones may refuse a score such as 0x10")
     dealer = Dealer(0)
     for _ in range(900 if IS_LONG else 300):
         command = dealer.rng.choice(FAMILIES)(dealer)

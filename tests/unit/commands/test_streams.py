@@ -192,13 +192,13 @@ def hold(
 ) -> None:
     """Assert that both sides give the same reply to each of `turns` random commands."""
     wire, history = Wire(client, protocol), list[Command]()
-    for turn in range(turns):
-        command = dealer.rng.choice(deals)(dealer)
-        history.append(command)
-        theirs = timeless(wire.theirs(command), command[0])
-        mine = timeless(wire.ours(node, command), command[0])
-        assert mine == theirs, f"turn {turn}: {command}\nbefore: {history[-12:-1]}"
-    wire.socket.close()
+    with wire.socket:
+        for turn in range(turns):
+            command = dealer.rng.choice(deals)(dealer)
+            history.append(command)
+            theirs = timeless(wire.theirs(command), command[0])
+            mine = timeless(wire.ours(node, command), command[0])
+            assert mine == theirs, f"turn {turn}: {command}\nbefore: {history[-12:-1]}"
 
 
 @pytest.mark.parametrize("seed", range(3))

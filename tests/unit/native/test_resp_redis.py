@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import shutil
 import socket
-import subprocess
-from collections.abc import Iterator
-from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -14,7 +10,9 @@ import pytest
 
 from pyraft_fast._native._resp import Parser, ReplyParser
 from pyraft_fast.errors import ProtocolError
+from tests.support.peers import REDIS_7, REDIS_8, require_version
 from tests.support.resp_cases import BROKEN, COMMANDS
+from tests.unit.commands.conftest import redis_client as redis_client
 
 SHOW_WORDS = b'eval "return ARGV" 0 '
 PIECES = (
@@ -23,25 +21,10 @@ PIECES = (
 )  # fmt: skip
 
 
-@pytest.fixture(scope="module")
-def redis_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
-    """The port of a redis-server of our own."""
-    program = shutil.which("redis-server")
-    if program is None:
-        pytest.fail("redis-server is not installed (Debian: apt-get install redis-server)")
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
-    command = [program, "--port", str(port), "--bind", "127.0.0.1", "--save", ""]
-    folder: Path = tmp_path_factory.mktemp("redis")
-    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as server:
-        try:
-            assert server.stdout is not None
-            assert any("Ready to accept connections" in line for line in server.stdout)
-            yield port
-        finally:
-            server.terminate()
-            server.communicate()
+@pytest.fixture
+def redis_port(redis_client: Any) -> int:
+    require_version(redis_client, *REDIS_7, *REDIS_8, because="Valkey has other rules for quotes")
+    return int(redis_client.connection_pool.connection_kwargs["port"])
 
 
 def asked(port: int, data: bytes) -> Any:
@@ -74,7 +57,11 @@ def judge_line(port: int, line: bytes) -> None:
 
 
 @pytest.mark.parametrize(("data", "error"), BROKEN)
-def test_protocol_errors_match_those_of_redis(redis_port: int, data: bytes, error: str) -> None:
+def test_protocol_errors_match_those_of_redis(
+    redis_client: Any, redis_port: int, data: bytes, error: str
+) -> None:
+    if error == "too big bulk count string":
+        require_version(redis_client, *REDIS_7, because="later ones may wait for more")
     assert asked(redis_port, data).wire() == ProtocolError(f"Protocol error: {error}").wire()
 
 

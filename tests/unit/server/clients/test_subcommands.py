@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from tests.support.peers import require_version
 from tests.unit.commands.conftest import redis_client
 from tests.unit.commands.redis_versions import reworded
 from tests.unit.server.fake import Client, running
@@ -61,6 +62,7 @@ def answer(port: int, line: str) -> object:
 
 
 def test_subcommands_answer_as_redis_does(tmp_path: Path, redis_client: Any) -> None:
+    require_version(redis_client, "Redis 7.0", because="later ones have other texts")
     port = redis_client.connection_pool.connection_kwargs["port"]
     with running(tmp_path) as node:
         found = {line: answer(node.engine.port, line) for line in LINES}

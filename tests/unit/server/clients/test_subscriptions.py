@@ -15,6 +15,7 @@ from pyraft_fast._native._entry import KIND_CONFIG
 from pyraft_fast._raft.membership import LEARNER, VOTER, Member, Membership
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from tests.support.peers import require_version
 from tests.support.samples import sample
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
@@ -119,6 +120,11 @@ def test_a_message_that_skips_the_log_waits_for_the_writes_before_it(tmp_path: P
 def test_subscribers_get_the_same_replies_as_from_redis(
     tmp_path: Path, redis_client: Any, seed: int, is_only_member: bool
 ) -> None:
+    require_version(
+        redis_client,
+        "Redis 7.0",
+        because="later ones send a publisher its own message after the reply",
+    )
     rng = random.Random(seed)
     port = redis_client.connection_pool.connection_kwargs["port"]
     log = FakeLog()

@@ -15,6 +15,7 @@ from pyraft_fast._limits import BATCH_COMMANDS_MAX
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import transactions
 from pyraft_fast._server.writes import propose
+from tests.support.peers import REDIS_7, REDIS_8, require_version
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
 
@@ -31,6 +32,7 @@ LINES = [
 
 @pytest.mark.parametrize("seed", range(4))
 def test_transactions_answer_as_redis_does(tmp_path: Path, redis_client: Any, seed: int) -> None:
+    require_version(redis_client, *REDIS_7, *REDIS_8, because="Valkey rewords errors")
     rng = random.Random(seed)
     redis_client.flushall()
     port = redis_client.connection_pool.connection_kwargs["port"]
