@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import os
 import sys
 import threading
 from collections import deque
@@ -154,14 +155,21 @@ class OrderedSender:
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
         self._find = find  # raises if there is no such machine
         self._ask = ask
+        self._start_anew()
+
+    def _start_anew(self) -> None:
+        """A forked process would wait forever for the answers to its parent's calls."""
         self._lock = threading.Lock()
         self._queue: deque[Future] = deque()  # the first one has been sent
+        self._pid = os.getpid()
 
     def __getitem__(self, kind: type[M]) -> type[M]:
         self._find(kind)
         return Calls(kind, self._add)  # type: ignore[return-value]
 
     def _add(self, words: list[Any]) -> Future:
+        if self._pid != os.getpid():
+            self._start_anew()
         call = Future(words)
         with self._lock:
             ahead = len(self._queue)

@@ -113,13 +113,13 @@ class ProgramSender(Sender):
         self.node = node
         self._given_clock = clock
         self._kinds: dict[str, CommandKind] = {}
+        self.sessions = Sessions(keeps_types=True)
+        self.cluster_clock = ClusterClock()
         self._start_anew()
 
     def _start_anew(self) -> None:
-        """A forked process must not share its parent's sessions, and lacks its threads."""
+        """A forked process lacks its parent's threads, and must not send its parent's calls."""
         Sender.__init__(self, self._given_clock or Timers())
-        self.sessions = Sessions(keeps_types=True)
-        self.cluster_clock = ClusterClock()
         self._pid = os.getpid()
 
     # New calls. With `blocks`, the calling thread is about to wait for the answer.

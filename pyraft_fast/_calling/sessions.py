@@ -5,8 +5,8 @@
 
 from __future__ import annotations
 
+import os
 import secrets
-from itertools import count
 from math import inf
 from typing import Any, Final
 
@@ -19,36 +19,44 @@ ENDED_AT_ONCE: Final = 1000  # sessions in one command
 class ClientSession:
     """A numbered sequence of writes, one at a time."""
 
-    __slots__ = ("name", "number", "until", "until_ms")
+    __slots__ = ("name", "number", "pid", "until", "until_ms")
 
     def __init__(self, name: str) -> None:
         self.name = name
+        self.pid = os.getpid()
         self.number = 0  # of the newest write
         self.until_ms = 0  # that write's deadline, by the cluster's clock
         self.until = 0.0  # and by ours
 
 
 class Sessions:
-    """Lends a session to each write in flight. Threads may share it; forked processes must not.
+    """Lends a session to each write in flight. Threads may share it.
+
+    A session serves only the process that began it. If a forked child went on counting, the cluster
+    would take its write 8 for a repeat of the parent's write 8.
 
     With `keeps_types`, the cluster answers with a write's value instead of its RESP.
     """
 
     def __init__(self, keeps_types: bool) -> None:
-        token = secrets.token_urlsafe(12)
-        self._prefix = IN_PROCESS + token if keeps_types else token
-        self._serials = count(1)
+        self._prefix = IN_PROCESS if keeps_types else ""
         self._idle: list[ClientSession] = []
 
     def take(self) -> ClientSession:
         """A session for the next write, whose number it has."""
-        try:
-            session = self._idle.pop()
-        except IndexError:
-            session = ClientSession(f"{self._prefix}.{next(self._serials)}")
+        session = self._pop_idle() or ClientSession(self._prefix + secrets.token_urlsafe(12))
         session.number += 1
         session.until = session.until_ms = 0
         return session
+
+    def _pop_idle(self) -> ClientSession | None:
+        while True:
+            try:
+                session = self._idle.pop()
+            except IndexError:
+                return None
+            if session.pid == os.getpid():
+                return session
 
     def give_back(self, session: ClientSession) -> None:
         """Return a session whose write was answered or given up."""
@@ -57,7 +65,7 @@ class Sessions:
     def close(self) -> list[ClientSession]:
         """Forget the idle sessions, and return them."""
         idle, self._idle = self._idle, []
-        return idle
+        return [session for session in idle if session.pid == os.getpid()]
 
 
 def farewells(sessions: list[ClientSession]) -> list[list[Any]]:

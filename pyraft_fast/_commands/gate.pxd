@@ -50,4 +50,6 @@ cdef class Gate:
 
     @cython.locals(route=Route, is_served=bint)
     cpdef admit(self, Caller caller, Signature command, words)
+    @cython.locals(command=Signature)
+    cdef _admit_wrapped(self, Caller caller, Signature wrapper, words)
     cpdef unavailable(self)

@@ -151,14 +151,7 @@ class Gate:
         if command.is_internal and caller.is_client:
             return NoPerm(f"'{command.name}' is internal: only the node's own program may call it")
         if command.unwrap is not None:
-            try:
-                command, inner = command.unwrap(words)
-            except RaftException as error:
-                return error
-            verdict = self.admit(caller, command, inner)
-            if command is not None and command.prepare is not None:
-                words[len(words) - len(inner) :] = inner
-            return verdict
+            return self._admit_wrapped(caller, command, words)
         if caller.is_restricted:
             verdict = caller.denial(command, words)
             if verdict is not None:
@@ -193,6 +186,20 @@ class Gate:
             return None
         if command.prepare_if is None or command.prepare_if(words):
             return _prepare(command, words)
+        return None
+
+    def _admit_wrapped(self, caller: Caller, wrapper: Any, words: Any) -> Any:
+        """Judge RAFT.ONCE by the write inside it."""
+        try:
+            command, inner = wrapper.unwrap(words)
+        except RaftException as error:
+            return error
+        verdict = self.admit(caller, command, inner)
+        if verdict is not None or caller.is_nested or caller.is_resuming:
+            return verdict
+        wrapper.prepare(words)  # while they still have the arguments that the caller has sent
+        if command.prepare is not None:
+            words[len(words) - len(inner) :] = inner
         return None
 
     @property

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Coroutine
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from pyraft_fast._calling.async_line import AsyncLine, within
 from pyraft_fast._calling.methods import Calls
@@ -29,6 +30,10 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
 M = TypeVar("M", bound=Machine)
+
+# A forked process shares its parent's poller. If it freed the parent's connections, they could
+# unregister themselves there.
+_inherited_senders: Final[list[ClusterSender]] = []
 
 
 class AsyncClient(BaseClient):
@@ -53,7 +58,7 @@ class AsyncClient(BaseClient):
         """The commands of a machine: `await client[Orders].add("a", "pen", 3)`."""
         calls = self._calls.get(machine)
         if calls is None:
-            calls = self._calls[machine] = Calls(machine, asking(machine, self._sender.start))
+            calls = self._calls[machine] = Calls(machine, asking(machine, self._start))
         return calls  # type: ignore[return-value]
 
     @contextlib.asynccontextmanager
@@ -64,7 +69,7 @@ class AsyncClient(BaseClient):
 
     async def close(self) -> None:
         """End all sessions and connections. Writes in flight may still take effect."""
-        await self._sender.close()
+        await self._own_sender().close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -73,12 +78,22 @@ class AsyncClient(BaseClient):
         await self.close()
 
     async def _run(self, words: Any, kind: CommandKind, timeout: float | None) -> Any:
-        call = self._sender.start(words, kind, timeout)
+        call = self._start(words, kind, timeout)
         try:
             return await call
         except BaseException:
             call.abandon()
             raise
+
+    def _start(self, words: Any, kind: CommandKind, timeout: float | None = None) -> Future:
+        return self._own_sender().request(words, kind, timeout)
+
+    def _own_sender(self) -> ClusterSender:
+        """A forked process leaves its parent's connections and calls alone."""
+        if self._sender.pid != os.getpid():
+            _inherited_senders.append(self._sender)
+            self._sender = ClusterSender(self)
+        return self._sender
 
 
 class RunningLoopClock:
@@ -144,6 +159,7 @@ class ClusterSender(Sender):
 
     def __init__(self, client: BaseClient) -> None:
         super().__init__(RunningLoopClock())
+        self.pid = os.getpid()
         self._client = client
         self._cluster = client._cluster
         self._lines: set[AsyncLine] = set()  # every connection that may still be open
@@ -152,7 +168,7 @@ class ClusterSender(Sender):
         self._tasks: set[asyncio.Task[Any]] = set()
         self._is_closed = False
 
-    def start(self, words: Any, kind: CommandKind, timeout: float | None = None) -> Future:
+    def request(self, words: Any, kind: CommandKind, timeout: float | None) -> Future:
         """Send a command until it gets a final reply."""
         asyncio.get_running_loop()  # raises in a thread that has none
         seconds = self._client.timeout if timeout is None else timeout

@@ -127,7 +127,7 @@ class ClusterState:
         self._groups: dict[int | None, ClusterState] = {}
 
     def twin(self) -> ClusterState:
-        """A copy with its own sessions, for a forked process."""
+        """A copy with its own sessions, for another client."""
         other = copy(self)
         other._forget()
         return other

@@ -247,11 +247,10 @@ class Client(BaseClient):
         line.close()
 
     def _start_anew(self) -> None:
-        """After a fork, drop the sessions and connections that belong to the parent."""
+        """After a fork, drop the connections that belong to the parent."""
         for line in self._lines:
             line.close()
         self._lines, self._free = set(), defaultdict(list)
-        self._cluster = self._cluster.twin()
         self._pid = os.getpid()
 
 

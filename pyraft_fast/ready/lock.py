@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import threading
 import time
 import uuid
@@ -50,7 +51,8 @@ class Lock:
 
     `cluster` is a node or a client. Raises NotFree if the lock is not free within `wait` seconds
     (None waits forever). Raises LockLost at the end of the block if the lease could not be renewed
-    in time. Long-running work can check `is_held`.
+    in time. Long-running work can check `is_held`. A process that is forked inside the block does
+    not hold the lock.
     """
 
     def __init__(
@@ -59,6 +61,7 @@ class Lock:
         if not lease > 0:
             raise ConfigError(f"a lease must be longer than 0 seconds, not {lease!r}")
         self._in_use = threading.Lock()
+        self._pid = os.getpid()  # of the process that `_in_use` and `_owner` belong to
         self.name, self.lease, self.wait = name, lease, wait
         self.token = 0  # higher than that of any earlier holder
         self._cluster = cluster
@@ -73,7 +76,11 @@ class Lock:
     @property
     def is_held(self) -> bool:
         """Whether the lease is certain to be valid now."""
-        return steady_seconds() < self._until
+        return steady_seconds() < self._until and not self._is_inherited
+
+    @property
+    def _is_inherited(self) -> bool:
+        return self._pid != os.getpid()
 
     # For threads
 
@@ -111,8 +118,9 @@ class Lock:
         self._ended.set()
         was_held = self.is_held
         try:
-            with suppress(RaftException):  # the lease expires anyway
-                self._locks.release(self.name, self._owner)
+            if not self._is_inherited:
+                with suppress(RaftException):  # the lease expires anyway
+                    self._locks.release(self.name, self._owner)
         finally:
             self._end()
         if not was_held and kind is None:
@@ -161,7 +169,8 @@ class Lock:
         was_held = self.is_held
         seconds = CLEANUP_SECONDS if isinstance(error, asyncio.CancelledError) else None
         try:
-            await _run_to_end(self._release_in_loop(self._owner), seconds)
+            if not self._is_inherited:
+                await _run_to_end(self._release_in_loop(self._owner), seconds)
         finally:
             self._end()
         if not was_held and kind is None:
@@ -182,6 +191,10 @@ class Lock:
 
     def _begin(self, cluster: Any) -> None:
         locks = cluster[Locks]
+        if self._is_inherited:
+            self._in_use = threading.Lock()
+            self._until = 0.0
+            self._pid = os.getpid()
         if not self._in_use.acquire(blocking=False):
             raise RuntimeError(f"lock {self.name!r} is in use: make a Lock for each block of code")
         self._locks, self._owner, self.token = locks, uuid.uuid4().hex, 0
@@ -221,6 +234,8 @@ class Lock:
         self._in_use.release()
 
     def _lost(self) -> LockLost:
+        if self._is_inherited:
+            return LockLost(f"lock {self.name!r} belongs to the process that forked this one")
         return LockLost(f"lock {self.name!r} was not renewed within {self.lease} s")
 
 

@@ -71,6 +71,12 @@ SESSIONS: Final[list[Bug]] = [
         seeds=40,
     ),
     bug(
+        "answer-of-another-write",
+        "another command under a known number gets that number's answer",
+        ("_commands.data.once:Once._repeat", "stored_hash != write.command_hash", "False"),
+        seeds=10,
+    ),
+    bug(
         "carried-write-forgotten",
         "a snapshot brings back no numbers of writes",
         (

@@ -6,6 +6,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.state.rules import HASHED_REPEATS
 from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast._server.clients.calls import Call
@@ -51,8 +52,20 @@ class Pending:
     """A command in flight."""
 
     __slots__ = (
-        "argument", "client", "index", "invoked", "is_in_doubt", "is_ok", "is_over", "key",
-        "kind", "level", "machine", "may_be_doubt", "once",
+        "argument",
+        "client",
+        "index",
+        "invoked",
+        "is_hashed",
+        "is_in_doubt",
+        "is_ok",
+        "is_over",
+        "key",
+        "kind",
+        "level",
+        "machine",
+        "may_be_doubt",
+        "once",
     )  # fmt: skip
 
     def __init__(
@@ -69,6 +82,7 @@ class Pending:
         self.level = LINEARIZABLE
         self.index = 0  # the node's applied index when the command ran
         self.once: tuple[str, ...] = ()  # the prefix of a write that is retried until answered
+        self.is_hashed = False  # every node that it was sent to adds a hash to that prefix
         self.is_in_doubt = False  # the write has been retried
 
 
@@ -166,6 +180,7 @@ class Clients:
         if rng.random() < ONCE_SHARE and now_ms:
             until_ms = now_ms + rng.randint(100, 10_000)
             pending.once = ("raft.once", client.name, str(client.written), str(until_ms))
+            pending.is_hashed = True
 
     def call(
         self, machine: Machine, client: Client | None, kind: str, key: str, argument: str | None
@@ -212,6 +227,8 @@ class Clients:
         words = [*pending.once, *words]
         service = pending.machine.service
         pending.may_be_doubt = True
+        if service.host.store.level < HASHED_REPEATS:
+            pending.is_hashed = False
         if pending.kind in LOCKING and self.random.random() < 0.5:
             row = service.front.rows.find_at(0, pending.kind)
             row.noop_score = 48  # guess that such writes change nothing, rightly or not
@@ -266,7 +283,23 @@ class Clients:
         else:
             if pending.kind == "get":
                 self.simulation.checks.read(pending, value)
+            if pending.is_hashed and self.random.random() < 0.2:
+                pending.machine.serving.soon(self._reuse_number, pending)
             self._over(pending, Outcome.OK, value)
+
+    def _reuse_number(self, pending: Pending) -> None:
+        """Send another command under a number that has its answer, as a copied session would."""
+
+        def check(done: Future) -> None:
+            is_refused = isinstance(done.value, RaftException)
+            require(is_refused, "an answer goes only to its own command", done.value)
+
+        words = [*pending.once, "incr", "another"]
+        future = Future(words)
+        future.add_done_callback(self.world.aloud(check))
+        self.simulation.count("reused number")
+        pending.machine.service.call(Call(words, 0, future))
+        pending.machine.service.shard.settle()
 
     def _carried(self, value: Any) -> Any:
         """Convert a reply of RAFT.ONCE into the reply of the write that it wraps."""

@@ -4,17 +4,25 @@ cpdef _record(name, number, until_ms, sessions)
 cdef bytes _encoded(value)
 
 
+@cython.final
+cdef class NumberedWrite:
+    cdef readonly object session, number, until_ms, command_hash
+
+    cpdef list fields(self)
+
+
 cdef class Once:
-    cdef object _store, _databases, _sessions, _answers, _execute, _agreement
+    cdef object _store, _databases, _sessions, _answers, _hashes, _execute, _agreement
     cdef dict _details, _known
     cdef Py_ssize_t _written
 
     cpdef now_ms(self)
+    cpdef NumberedWrite parse(self, words)
     cpdef run(self, context, words)
-    cpdef admit(self, words)
-    cpdef record(self, name, number, until_ms, value)
+    cpdef admit(self, NumberedWrite write, words)
+    cpdef record(self, NumberedWrite write, value)
     cpdef newest(self, name, time_ms)
-    cpdef find(self, name, number, until_ms)
+    cpdef find(self, NumberedWrite write)
     cdef tuple _limits_of(self, word)
     @cython.locals(size=Py_ssize_t)
     cdef _keep(self, name, bytes answer)

@@ -12,6 +12,10 @@ a deadline on the log's clock.
 For example, `RAFT.ONCE s 7 1700000030000 INCR n` reaches node 1, which dies. A second later, node 2
 gets the same command. If the first attempt is in the log, node 2 returns its answer.
 
+A known number alone does not prove a repeat, since two callers may share a session by mistake. So
+the node that receives a write adds a hash of its command to the number, as in `7:81526374`, and the
+hash is kept with the answer. Another command under that number is refused.
+
 A session is kept for an hour after the deadline of its last write. If the session is unknown and
 the deadline has not passed, the write cannot have happened. Digests cover sequence numbers but not
 answers, because handlers may answer differently on each node.
@@ -23,6 +27,7 @@ details of the latest ones in its own memory (`protocol._failures`).
 from __future__ import annotations
 
 import sys
+import zlib
 from collections.abc import Callable, Hashable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -30,6 +35,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, unpinned
+from pyraft_fast._commands.state.rules import HASHED_REPEATS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, arity_error, integer, positive
 from pyraft_fast._limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
@@ -43,6 +49,7 @@ from pyraft_fast.errors import (
     TryAgain,
 )
 from pyraft_fast.protocol._failures import Failure, details_of
+from pyraft_fast.protocol._plain import pack_plain
 from pyraft_fast.protocol.replies import IN_PROCESS, Status
 
 if TYPE_CHECKING:
@@ -52,6 +59,7 @@ COMMANDS: Final = Commands("cluster")
 
 SESSIONS: Final = "sessions"  # the store with each session's latest number
 ANSWERS: Final = "sessions.answers"  # the store with each session's latest answer
+HASHES: Final = "sessions.hashes"  # the store with the hash of the command that got that answer
 NAME: Final = "raft.once"
 END: Final = "raft.end"
 WRAPPED_AT: Final = 4  # position of the wrapped command's name
@@ -65,6 +73,26 @@ SPELLINGS_MAX: Final = 4096  # size of the cache of command names
 DETAILS_MAX: Final = 1024  # sessions for which the details of an exception are kept
 
 
+class NumberedWrite:
+    """The arguments of RAFT.ONCE. `command_hash` is 0 if the write has none."""
+
+    def __init__(self, session: str, number: int, until_ms: int, command_hash: int = 0) -> None:
+        self.session = session
+        self.number = number
+        self.until_ms = until_ms
+        self.command_hash = command_hash
+
+    def fields(self) -> list[Any]:
+        """The constructor's arguments, for a change set. Release 0.7 reads only three."""
+        fields = [self.session, self.number, self.until_ms]
+        if self.command_hash:
+            fields.append(self.command_hash)
+        return fields
+
+    def __str__(self) -> str:
+        return f"write {self.number} of session {self.session}"
+
+
 class Once:
     """Deduplicates RAFT.ONCE writes on one node. `execute` runs the wrapped command."""
 
@@ -73,6 +101,7 @@ class Once:
         self._databases = store.databases
         self._sessions = store.databases.enter(SESSIONS)
         self._answers = store.databases.enter(ANSWERS).data
+        self._hashes = store.databases.enter(HASHES).data
         self._details: dict[str, tuple[int, str]] = {}  # by session, with the write's number
         self._execute = execute
         self._written = 0  # bytes of answers since the last size check
@@ -84,44 +113,68 @@ class Once:
         """The time by which writes are judged."""
         return self._store.now_ms
 
+    def add_hash(self, words: list[Any]) -> None:
+        """Hash a write as its caller has sent it, before any default is generated.
+
+        A client encodes a retry differently only for a release that does not know this level.
+        """
+        number = words[2]
+        if self._store.level < HASHED_REPEATS or (type(number) is str and ":" in number):
+            return
+        command = words[WRAPPED_AT:]
+        command[0] = str(command[0]).lower()
+        try:
+            packed = pack_plain(command)
+        except (TypeError, ValueError, RecursionError):  # the log will refuse it too
+            return
+        words[2] = f"{number}:{zlib.crc32(packed) or 1}"
+
+    def parse(self, words: Words) -> NumberedWrite:
+        """Read the arguments in front of the wrapped command. Raises CommandError."""
+        number, command_hash = words[2], 0
+        if type(number) is str and ":" in number and self._store.level >= HASHED_REPEATS:
+            number, _, digits = number.partition(":")
+            command_hash = positive(digits)
+        return NumberedWrite(str(words[1]), positive(number), integer(words[3]), command_hash)
+
     def run(self, context: Context, words: Words) -> object:
         """Apply a logged write, or return its stored answer. Raises RaftException."""
-        answer = self.admit(words)
+        write = self.parse(words)
+        answer = self.admit(write, words)
         if answer is not None:
             return answer
-        name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
         value = self._execute(context, words[WRAPPED_AT:])
         if isinstance(value, Wait):
             return again(value, words, self._store.now_ms)
         if isinstance(value, SURELY_NOT):
             return value
         if context.store is not self._store:  # see `record`; each database has its own waiters
-            context.store.tracker.touch((NAME, name))
-        return self.record(name, number, until_ms, value)
+            context.store.tracker.touch((NAME, write.session))
+        return self.record(write, value)
 
-    def admit(self, words: Words) -> dict[str, object] | None:
+    def admit(self, write: NumberedWrite, words: Words) -> dict[str, object] | None:
         """Like `find`, with all other reasons for which the write would not run now."""
-        name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
-        answer = self.find(name, number, until_ms)
+        answer = self.find(write)
         if answer is not None:
             return answer
         least, most = self._limits_of(words[WRAPPED_AT])
         if not least < len(words) - WRAPPED_AT <= most:
             raise arity_error(str(words[WRAPPED_AT]).lower())
         now_ms, sessions = self._store.now_ms, self._sessions
-        if until_ms > now_ms + AHEAD_MS_MAX:
+        if write.until_ms > now_ms + AHEAD_MS_MAX:
             raise CommandError(
                 f"the time of a write is at most {AHEAD_MS_MAX} ms ahead of RAFT.CLOCK"
             )
-        if len(sessions.data) >= SESSIONS_MAX and name not in sessions.data:
+        if len(sessions.data) >= SESSIONS_MAX and write.session not in sessions.data:
             raise TryAgain(
                 f"there are {SESSIONS_MAX:,} sessions of clients, which is the most: clients that "
                 "are closed in order end theirs, all others end after an hour"
             )
         return None
 
-    def record(self, name: str, number: int, until_ms: int, value: object) -> object:
+    def record(self, write: NumberedWrite, value: object) -> object:
         """Record that a write has used up its number, and return the reply for its answer."""
+        name, number, until_ms = write.session, write.number, write.until_ms
         if self._databases.is_digesting:
             self._databases.change(SESSIONS, NAME, partial(_record, name, number, until_ms))
         else:
@@ -129,6 +182,10 @@ class Once:
         self._store.tracker.touch((NAME, name))  # a retry may be blocked on another node
         encoded = _encoded(value)
         self._keep(name, encoded)
+        if write.command_hash:
+            self._hashes[name] = write.command_hash
+        else:
+            self._hashes.pop(name, None)
         if not isinstance(value, RaftException):
             return {IN_PROCESS: value} if name.startswith(IN_PROCESS) else {"bypass": encoded}
         details = details_of(value)
@@ -145,29 +202,38 @@ class Once:
             return 0
         return self._sessions.data.get(name) or 0
 
-    def find(self, name: str, number: int, until_ms: int) -> dict[str, object] | None:
+    def find(self, write: NumberedWrite) -> dict[str, object] | None:
         """Return the stored answer of a repeated write, or None if the write may run now.
 
         Raises TooLate or Forgotten if it may no longer run.
         """
         now_ms = self._store.now_ms
-        newest = self.newest(name, now_ms)
-        if number <= newest:
-            answer = self._answers.get(name) if number == newest else None
-            if answer is None:
-                raise Forgotten(
-                    f"write {number} of session {name} came again, and its answer is not known "
-                    "any more"
-                )
-            failed, details = self._details.get(name, (0, ""))
-            return {"bypass": Failure.of(answer, details) if failed == number else answer}
-        late_ms = now_ms - until_ms
+        newest = self.newest(write.session, now_ms)
+        if write.number <= newest:
+            return self._repeat(write, newest)
+        late_ms = now_ms - write.until_ms
         if late_ms <= 0:
             return None
-        what = f"write {number} of session {name} came {late_ms} ms too late"
+        what = f"{write} came {late_ms} ms too late"
         if not newest and late_ms > KNOWN_MS:
             raise Forgotten(f"{what}, and nothing is known of that session any more")
         raise TooLate(f"{what}: it did not happen, and will not")
+
+    def _repeat(self, write: NumberedWrite, newest: int) -> dict[str, object]:
+        """The reply to a write whose number is used up. Raises Forgotten."""
+        answer = self._answers.get(write.session) if write.number == newest else None
+        if answer is None:
+            raise Forgotten(f"{write} came again, and its answer is not known any more")
+        stored_hash = self._hashes.get(write.session)
+        if stored_hash and write.command_hash and stored_hash != write.command_hash:
+            # It may still be a retry, if its caller has changed an argument since. So the error is
+            # not one that promises that the write did not happen.
+            raise Forgotten(
+                f"{write} was another command, so this one is refused: give each caller its own "
+                "session, and repeat a write with the same words"
+            )
+        failed, details = self._details.get(write.session, (0, ""))
+        return {"bypass": Failure.of(answer, details) if failed == write.number else answer}
 
     def _limits_of(self, word: Hashable) -> tuple[int, int]:
         """Return the bounds on a write's argument count, which are the same on every node.
@@ -229,6 +295,7 @@ class Once:
 
     def _expired(self, name: str) -> None:
         self._answers.pop(name, None)
+        self._hashes.pop(name, None)
         self._details.pop(name, None)
 
 

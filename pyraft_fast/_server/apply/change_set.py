@@ -12,7 +12,7 @@ from typing import Any
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT, Once, again
+from pyraft_fast._commands.data.once import WRAPPED_AT, NumberedWrite, Once, again
 from pyraft_fast._commands.state.computed import Executor, not_executed
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast.errors import RaftException
@@ -29,7 +29,7 @@ class ChangeSet:
 
     def has_new_numbers(self, time_ms: int) -> bool:
         """False if a session has moved on, through a write that did not pass the stage."""
-        for name, number, _ in self._sessions.values():
+        for name, number, *_ in self._sessions.values():
             if number <= self._once.newest(name, time_ms):
                 return False
         return True
@@ -42,9 +42,8 @@ class ChangeSet:
         kind, packed, deltas = result
         self._executor.store(deltas)
         if position in self._sessions:
-            name, number, until_ms = self._sessions[position]
             value = self._executor.value_of(kind, packed, self._errors.get(position), False)
-            self._once.record(name, number, until_ms, value)
+            self._once.record(NumberedWrite(*self._sessions[position]), value)
 
     def answer(self, position: int, words: list[Any]) -> tuple[object, RaftException | None]:
         """Store the result of a call from this node. Returns its reply, and the error in that."""
@@ -52,7 +51,7 @@ class ChangeSet:
         call = words[WRAPPED_AT:] if is_wrapped else words
         result = self._results[position]
         if result is None:
-            earlier = self._once.admit(words) if is_wrapped else None
+            earlier = self._once.admit(self._once.parse(words), words) if is_wrapped else None
             if earlier is None:
                 raise not_executed(call)
             return earlier, None
@@ -61,8 +60,7 @@ class ChangeSet:
         value = self._executor.answer(call, kind, packed, self._errors.get(position), True)
         error = value if isinstance(value, RaftException) else None
         if position in self._sessions:
-            name, number, until_ms = self._sessions[position]
-            return self._once.record(name, number, until_ms, value), error
+            return self._once.record(NumberedWrite(*self._sessions[position]), value), error
         if is_wrapped and isinstance(value, Wait):
             return again(value, words, self._once.now_ms()), None
         return value, error

@@ -11,8 +11,8 @@ from typing import Any, Protocol
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME, WRAPPED_AT, again, not_wrappable
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Words, integer, positive
+from pyraft_fast._commands.state.store import Context, Store
+from pyraft_fast._commands.words import Words
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 
 
@@ -25,7 +25,7 @@ class KnownRows(Protocol):
         """The row for a command that is called now."""
 
 
-def wrap_once(rows: KnownRows, whole: BoundCommand) -> BoundCommand:
+def wrap_once(rows: KnownRows, whole: BoundCommand, store: Store) -> BoundCommand:
     """Wrap `whole`, the logged row of RAFT.ONCE, in the row that clients call."""
     offset = whole.offset
 
@@ -52,7 +52,7 @@ def wrap_once(rows: KnownRows, whole: BoundCommand) -> BoundCommand:
         """Answer without the log if the wrapped command would only wait."""
         noop = inside(words).whole.noop
         once = node.store.databases.once
-        if noop is None or once.find(words[1], positive(words[2]), integer(words[3])) is not None:
+        if noop is None or once.find(once.parse(words)) is not None:
             return NotImplemented
         answer = noop(node, words[WRAPPED_AT:])
         return again(answer, words, node.store.now_ms) if isinstance(answer, Wait) else answer
@@ -61,11 +61,13 @@ def wrap_once(rows: KnownRows, whole: BoundCommand) -> BoundCommand:
         estimator = inside(words).whole.estimate_reply
         return 0 if estimator is None else estimator(node, words[WRAPPED_AT:])
 
-    whole.estimate_reply, whole.estimate_least, whole.unwrap = (
-        estimate_reply,
-        WRAPPED_AT + 1,
-        unwrap,
-    )
+    def add_hash(words: list[Any]) -> None:
+        store.databases.once.add_hash(words)
+
+    whole.estimate_reply = estimate_reply
+    whole.estimate_least = WRAPPED_AT + 1
+    whole.unwrap = unwrap
+    whole.prepare = add_hash
     whole.runs_program = True  # most of the writes that it carries do
     waiting = _like(whole, whole.function)
     waiting.write, waiting.noop = True, noop_reply

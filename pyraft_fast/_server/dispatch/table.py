@@ -177,7 +177,7 @@ class DispatchTable:
                 row.grows = partial(may_grow, spec, self._host)
         if spec.is_blocking:
             return self._waiting(row, spec.waits_if)
-        return wrap_once(self, row) if spec.function is do_once else row
+        return wrap_once(self, row, self._host.store) if spec.function is do_once else row
 
     def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
         error = self._versions.need(level_for(words), name)

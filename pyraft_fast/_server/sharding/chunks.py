@@ -10,12 +10,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from functools import partial
+from itertools import zip_longest
 from typing import Any, Final
 
 from msgspec import Struct, field
 
-from pyraft_fast._commands.data.once import ANSWERS, SESSIONS
+from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
 from pyraft_fast._commands.state.codes import freeze, shift_clock, shifted
+from pyraft_fast._commands.state.rules import HASHED_REPEATS
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import SortedSet, Stream
 from pyraft_fast._limits import KIB, MOVED_KEY_BYTES_MAX
@@ -44,6 +46,7 @@ class Chunk(Struct):
     keys: list[bytes] = field(default_factory=list)
     sessions: list[bytes] = field(default_factory=list)
     edits: list[bytes] = field(default_factory=list)  # applied after the keys
+    command_hashes: list[int] = field(default_factory=list)  # of `sessions`, unless 0.7 sent them
 
 
 def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
@@ -56,7 +59,7 @@ def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
     editor = touched if isinstance(touched, EditRecorder) else None
     for names, items, pack in (
         (waiting.keys, chunk.keys, partial(_take_key, stores, touched)),
-        (waiting.sessions, chunk.sessions, partial(_pack_session, store)),
+        (waiting.sessions, chunk.sessions, partial(_take_session, store, chunk)),
     ):
         while names and len(items) < CHUNK_ITEMS and size < CHUNK_BYTES:
             if editor is not None and editor.is_copying:
@@ -119,7 +122,8 @@ def _pack_key(stores: list[Store], key: Hashable, has_deadlines: bool = True) ->
     return packb(item)
 
 
-def _pack_session(store: Store, name: str) -> bytes:
+def _take_session(store: Store, chunk: Chunk, name: str) -> bytes:
+    chunk.command_hashes.append(store.databases.enter(HASHES).data.get(name, 0))
     sessions, answers = store.databases.enter(SESSIONS), store.databases.enter(ANSWERS)
     number, deadline = sessions.data.get(name, 0), sessions.deadlines.get(name, 0)
     return packb([name, number, deadline, answers.data.get(name)])
@@ -138,7 +142,7 @@ def put_chunk(store: Store, chunk: Chunk, ahead_ms: int) -> None:
     _delete(store, names)
     for number, items in by_database.items():
         databases.change(number, ENTRY, partial(_put_keys, items, ahead_ms))
-    databases.change(SESSIONS, ENTRY, partial(_put_sessions, chunk.sessions, ahead_ms))
+    databases.change(SESSIONS, ENTRY, partial(_put_sessions, chunk, ahead_ms))
     put_edits(store, chunk.edits, ahead_ms)
 
 
@@ -148,16 +152,21 @@ def _put_keys(items: list[Any], ahead_ms: int, store: Store) -> None:
         store.load_item(key, code, value, shifted(deadline, ahead_ms))
 
 
-def _put_sessions(items: list[bytes], ahead_ms: int, sessions: Store) -> None:
+def _put_sessions(chunk: Chunk, ahead_ms: int, sessions: Store) -> None:
     """A session has one write under way, so only its highest number in any group matters."""
     answers = sessions.databases.enter(ANSWERS).data
-    for name, number, deadline, answer in map(unpackb, items):
+    hashes = sessions.databases.enter(HASHES).data
+    for packed, command_hash in zip_longest(chunk.sessions, chunk.command_hashes):
+        name, number, deadline, answer = unpackb(packed)
         if number > sessions.data.get(name, 0):
             sessions.data[name] = number
             sessions.set_deadline(name, max(deadline + ahead_ms, sessions.deadlines.get(name, 0)))
             answers.pop(name, None)
             if answer is not None:
                 answers[name] = answer
+            hashes.pop(name, None)
+            if command_hash and sessions.level >= HASHED_REPEATS:
+                hashes[name] = command_hash
 
 
 def take_names(names: list[Any]) -> list[bytes]:

@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._commands.data.once cimport NumberedWrite
 from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._entry cimport seal
 from pyraft_fast._native._system cimport monotonic_ns
@@ -43,7 +44,7 @@ cdef class Stage:
     @cython.locals(staged=Staged)
     cdef _close_open(self)
     @cython.locals(sent=Staged)
-    cdef bint _is_first(self, Staged staged, once) except -1
+    cdef NumberedWrite _first_attempt(self, Staged staged, once)
     @cython.locals(staged=Staged)
     cdef _retire(self)
     @cython.locals(staged=Staged, sent=Staged)

@@ -34,6 +34,7 @@ from itertools import count
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.data.once import NumberedWrite
 from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, unpinned
 from pyraft_fast._commands.state.computed import (
@@ -44,7 +45,6 @@ from pyraft_fast._commands.state.computed import (
     system_command,
 )
 from pyraft_fast._commands.state.rules import CHANGE_SETS
-from pyraft_fast._commands.words import integer
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._ipc.system import System
 from pyraft_fast._limits import KIB, MIB, RECORD_BYTES_MAX
@@ -564,7 +564,8 @@ class Stage:
             place = progress.done
             progress.done += 1
             words, once = progress.words[place], progress.onces[place]
-            if once is not None and not self._is_first(staged, once):
+            write = None if once is None else self._first_attempt(staged, once)
+            if once is not None and write is None:
                 continue
             if staged.skips_timers and self._executor.is_timer(words):
                 continue
@@ -590,12 +591,11 @@ class Stage:
                 staged.changes.append(changes)
             if isinstance(answer, RaftException):
                 progress.errors[position] = answer
-            if once is not None:
-                session, number, until_ms = str(once[1]), integer(once[2]), integer(once[3])
-                progress.limit(until_ms + 1)
+            if write is not None:
+                progress.limit(write.until_ms + 1)
                 if not isinstance(answer, KEEP_NUMBER):
-                    staged.numbers[session] = number
-                    progress.sessions[position] = [session, number, until_ms]
+                    staged.numbers[write.session] = write.number
+                    progress.sessions[position] = write.fields()
             # The time is also up after every interrupted call.
             if was_held or self._monotonic() > until or self._supervisor.is_outdated(term):
                 if self._executor.is_timer(words):
@@ -624,18 +624,18 @@ class Stage:
         self._is_resting = False
         self.run()
 
-    def _is_first(self, staged: Staged, once: Sequence[object]) -> bool:
-        """Whether RAFT.ONCE will run its write, rather than refuse it or repeat its answer."""
+    def _first_attempt(self, staged: Staged, once: Sequence[object]) -> NumberedWrite | None:
+        """The write that RAFT.ONCE will run, or None if it will refuse it or repeat its answer."""
         try:
-            if self._applier.once.admit(once) is not None:
-                return False
+            write = self._applier.once.parse(once)
+            if self._applier.once.admit(write, once) is not None:
+                return None
         except RaftException:
-            return False
-        session, number = str(once[1]), integer(once[2])
+            return None
         for sent in self._flight:
-            if sent.numbers.get(session, 0) >= number:
-                return False
-        return staged.numbers.get(session, 0) < number
+            if sent.numbers.get(write.session, 0) >= write.number:
+                return None
+        return write if staged.numbers.get(write.session, 0) < write.number else None
 
     # Proposing
 

@@ -30,7 +30,7 @@ class Progress:
         self.is_held = False  # a child is testing the next call
         self.results: dict[int, Any] = {}  # by position, like `errors` and `sessions`
         self.errors: dict[int, Any] = {}
-        self.sessions: dict[int, list[Any]] = {}  # name, number and deadline, if a call uses them
+        self.sessions: dict[int, list[Any]] = {}  # of the calls that use up a number
         self.results_bytes = 0
         self.base, self.term, self.began = base, term, began
         self.now_ms = self.since_ms = self.until_ms = 0  # see `ResultHeader`

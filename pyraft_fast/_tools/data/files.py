@@ -10,7 +10,7 @@ from typing import Any, BinaryIO, Final
 
 from pyraft_fast._commands.acl.users import STORE as USERS
 from pyraft_fast._commands.data.dump import rdb_entries
-from pyraft_fast._commands.data.once import ANSWERS, SESSIONS
+from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
 from pyraft_fast._commands.state import codes
 from pyraft_fast._commands.state.agreement import read_agreement
 from pyraft_fast._commands.words import raw
@@ -149,7 +149,8 @@ def _copy_backup(path: str, target: ImportTarget, show: Show) -> None:
             scripts.append(item.value)
     target.check_databases(store for store in stores if isinstance(store, int))
     for store in stores:
-        if isinstance(store, str) and store not in (SESSIONS, ANSWERS):  # of no use elsewhere
+        # Sessions are of no use in another cluster.
+        if isinstance(store, str) and store not in (SESSIONS, ANSWERS, HASHES):
             what = "users" if store == USERS else "the state of machines"
             target.refuse(0, f"({store})", f"only `restore` brings back {what}")
     for client in target.each_group(0):

@@ -16,7 +16,6 @@ import pytest
 from pyraft_fast._commands.data import once
 from pyraft_fast._server.clients import connection_commands
 from pyraft_fast.client import _rules as rules
-from pyraft_fast.client import _threads as threads
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,
@@ -258,21 +257,6 @@ def test_a_client_that_is_closed_ends_its_sessions(scene: Scene) -> None:
     scene.node.log.time_ms += 60_000
     scene.client().command("INCR", "n")
     assert len(scene.sessions()) == 1
-
-
-def test_a_forked_process_has_sessions_of_its_own(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    if scene.way != "threads":
-        pytest.skip("an event loop does not survive a fork")
-    client = scene.client()
-    assert client.command("INCR", "n") == 1
-    before = scene.sessions()
-    with monkeypatch.context() as patch:
-        patch.setattr(threads.os, "getpid", lambda: -1)
-        assert client.command("INCR", "n") == 2
-    assert len(scene.sessions().keys() - before.keys()) == 1
-    client._pid = threads.os.getpid()
 
 
 def test_commands_about_connections_are_refused(scene: Scene) -> None:
