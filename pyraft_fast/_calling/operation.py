@@ -7,6 +7,11 @@ TRYAGAIN, CLUSTERDOWN and LOADING mean that an attempt had no effect. After UNCE
 connection, sending the write again reveals its outcome. A write may take effect only in the first
 part of its timeout, which leaves its caller time to learn that a late one was refused.
 
+An error that follows such a doubt may be the write's stored answer. But it may also come from a
+node that has refused the repeat unseen, as a full one does. So the next attempt is a *probe*: the
+same write with the deadline 0, which cannot run. It gets the stored answer if there is one.
+Otherwise an earlier attempt may still be on its way, and the attempts go on.
+
 A *plain* call has no timeout, and its first answer is final. Only if its node is gone, as when
 another worker takes it over, is it retried for a few seconds.
 
@@ -22,7 +27,16 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._calling.failures import OURS
 from pyraft_fast._calling.sessions import ClientSession, ClusterClock, Sessions
-from pyraft_fast.errors import SURELY_NOT, ClusterDown, RaftException, TooLate, Uncertain
+from pyraft_fast.errors import (
+    SURELY_NOT,
+    ClusterDown,
+    Forgotten,
+    NoPerm,
+    OutOfMemory,
+    RaftException,
+    TooLate,
+    Uncertain,
+)
 from pyraft_fast.machines._classes.shape import Method
 from pyraft_fast.protocol.replies import IN_PROCESS
 
@@ -34,6 +48,9 @@ SHARE: Final = 0.75  # the part of its timeout in which any other write may take
 PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles each time
 PAUSE_SECONDS_MAX: Final = 0.5
 TAKEOVER_PAUSE_SECONDS: Final = 0.05  # looking for a node costs no request
+# These replies to a probe are no stored answer. The last two come from release 0.7, which takes a
+# probe for a write.
+NOT_STORED: Final = (TooLate, Forgotten, OutOfMemory, NoPerm)
 
 
 class CommandKind(NamedTuple):
@@ -61,9 +78,21 @@ class Operation:
     """One command and its attempts, which follow one another. `seconds` is None if it is plain."""
 
     __slots__ = (
-        "_has_doubts", "_last_error", "_seconds", "_sent_at", "_session", "_sessions", "clock",
-        "deadline", "is_plain", "kind", "tries", "words",
-    )  # fmt: skip
+        "_has_doubts",
+        "_is_probe_due",
+        "_is_probe_sent",
+        "_last_error",
+        "_seconds",
+        "_sent_at",
+        "_session",
+        "_sessions",
+        "clock",
+        "deadline",
+        "is_plain",
+        "kind",
+        "tries",
+        "words",
+    )
 
     def __init__(
         self, sessions: Sessions, clock: ClusterClock, words: Sequence[Any], kind: CommandKind,
@@ -80,6 +109,8 @@ class Operation:
         self._session: ClientSession | None = None
         self._sent_at = now
         self._has_doubts = False  # an attempt may have taken effect
+        self._is_probe_due = False
+        self._is_probe_sent = False
         self._last_error: BaseException | None = None
 
     def prefix(self, now: float) -> list[Any]:
@@ -93,6 +124,9 @@ class Operation:
         session = self._session
         if session is None:
             session = self._session = self._sessions.take()
+        if self._is_probe_due:
+            self._is_probe_sent = True
+            return ["RAFT.ONCE", session.name, session.number, 0]
         if self.kind.waits or not session.until:
             seconds = PLAIN_WRITE_SECONDS if self.is_plain else SHARE * (self.deadline - now)
             session.until = now + seconds
@@ -128,17 +162,35 @@ class Operation:
         `is_lost`: the attempt was sent, and got no answer. `has_no_node`: the worker that had the
         node has given it up.
         """
-        self._has_doubts = self._has_doubts or is_lost or type(error) is Uncertain
+        was_probe, self._is_probe_sent = self._is_probe_sent, False
+        if is_lost or type(error) is Uncertain:
+            self._has_doubts = True
         if self._has_doubts and not self.kind.may_repeat:
             return error
+        if was_probe and type(error) in NOT_STORED:
+            self._is_probe_due = False
+            return self._next_attempt(now, has_no_node)
         is_too_late = self._is_too_late_by_mistake(error, now)
         if (has_no_node or is_too_late) and self.deadline == inf:
             self.goes_on(now)
-        if self.deadline == inf or not (is_too_late or self._is_passing(error)):
+        if self.deadline == inf:
             return self._explained(error)
+        if not (is_too_late or self._is_passing(error)):
+            if was_probe or not self._leaves_doubts(error):
+                return self._explained(error)
+            self._is_probe_due = True
         if self._was_blocked(now):
             self.goes_on(now)
         self._last_error = error
+        return self._next_attempt(now, has_no_node)
+
+    def _leaves_doubts(self, error: BaseException) -> bool:
+        """Whether an earlier attempt may have taken effect, whatever this error says."""
+        if type(error) in (TooLate, Forgotten):  # the write's session was looked at
+            return False
+        return self._has_doubts and self.kind.is_write
+
+    def _next_attempt(self, now: float, has_no_node: bool) -> float | RaftException:
         self.tries += 1
         pause = self._pause()
         if has_no_node:

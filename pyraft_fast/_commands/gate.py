@@ -17,15 +17,20 @@ from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._native._routing import Route
 from pyraft_fast.errors import (
+    SURELY_NOT,
+    Ask,
     Loading,
+    Moved,
     NoAuth,
     NoPerm,
     OutOfMemory,
     RaftException,
+    Uncertain,
     failure_of_handler,
 )
 
 WAIT: Final = object()  # the verdict "ask again later"
+ONCE_UNTIL_AT: Final = 3  # the position of the deadline in RAFT.ONCE
 LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one, clients move on
 
 
@@ -190,6 +195,8 @@ class Gate:
 
     def _admit_wrapped(self, caller: Caller, wrapper: Any, words: Any) -> Any:
         """Judge RAFT.ONCE by the write inside it."""
+        if words[ONCE_UNTIL_AT] in ("0", 0) and not caller.is_nested:
+            return self._admit_probe(caller, wrapper, words)
         try:
             command, inner = wrapper.unwrap(words)
         except RaftException as error:
@@ -200,6 +207,30 @@ class Gate:
         wrapper.prepare(words)  # while they still have the arguments that the caller has sent
         if command.prepare is not None:
             words[len(words) - len(inner) :] = inner
+        return None
+
+    def _admit_probe(self, caller: Caller, wrapper: Any, words: Any) -> Any:
+        """With the deadline 0, RAFT.ONCE only asks for the answer to an earlier attempt.
+
+        The write cannot run, so memory and arguments do not matter. No refusal may pass for that
+        answer: "unknown command" from this node says nothing about an attempt on another.
+        """
+        was_resuming, caller.is_resuming = caller.is_resuming, True
+        try:
+            command, inner = wrapper.unwrap(words)
+            verdict = self.admit(caller, command, inner)
+        except RaftException as error:
+            verdict = error
+        finally:
+            caller.is_resuming = was_resuming
+        if verdict is WAIT or isinstance(verdict, (*SURELY_NOT, Moved, Ask)):
+            return verdict
+        if verdict is not None:
+            return Uncertain(f"the answer to this write cannot be looked up: {verdict.wire()}")
+        wrapper.prepare(words)
+        if command.prepare is not None:  # the log takes only prepared arguments
+            count = len(inner) - 1
+            words[len(words) - count :] = [""] * count
         return None
 
     @property

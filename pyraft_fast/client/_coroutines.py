@@ -22,7 +22,7 @@ from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._rules import CONNECT_SECONDS, ClusterOperation, ClusterState, LineKey
 from pyraft_fast.client._threads import snapshot_through
 from pyraft_fast.client._typed import asking
-from pyraft_fast.errors import RaftException, Uncertain
+from pyraft_fast.errors import CommandError, RaftException, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 
@@ -197,7 +197,7 @@ class ClusterSender(Sender):
         try:
             key = operation.route(), operation.kind.method is not None
         except RaftException as error:
-            call.finish(error)
+            call.failed(error)
             return
         operation.member = key[0].current
         if operation.kind.waits:
@@ -269,6 +269,8 @@ class ClusterSender(Sender):
             reply = answer.result()
         except OSError as error:
             attempt.set_exception(error)
+        except CommandError as error:  # it cannot be encoded for this node
+            call.failed(error)
         else:
             attempt.set_result(reply)
         finally:

@@ -29,7 +29,7 @@ from pyraft_fast.client._rules import (
 )
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.client._typed import asking
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 
@@ -160,7 +160,10 @@ class Client(BaseClient):
 
     def _try(self, operation: ClusterOperation) -> tuple[Any, bool]:
         """Make one attempt. Returns its answer or error, and whether its connection was lost."""
-        group = operation.route()
+        try:
+            group = operation.route()
+        except RaftException as error:
+            return error, False
         key = group, operation.kind.method is not None
         operation.member = self._only or group.current
         try:
@@ -179,6 +182,9 @@ class Client(BaseClient):
             self._drop(line)
             _raise_if_signalled(error)
             return error, True
+        except CommandError as error:  # it cannot be encoded for this node
+            self._drop(line)
+            return error, False
         except BaseException:
             self._drop(line)
             raise

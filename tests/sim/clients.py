@@ -10,7 +10,7 @@ from pyraft_fast._commands.state.rules import HASHED_REPEATS
 from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast.errors import SURELY_NOT, OutOfMemory, RaftException, Uncertain
+from pyraft_fast.errors import SURELY_NOT, Forgotten, OutOfMemory, RaftException, TooLate, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import parse_level
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge
@@ -60,13 +60,14 @@ class Pending:
         "is_in_doubt",
         "is_ok",
         "is_over",
+        "is_probe",
         "key",
         "kind",
         "level",
         "machine",
         "may_be_doubt",
         "once",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, client: Client | None, machine: Machine, kind: str, key: str, argument: str | None
@@ -83,6 +84,7 @@ class Pending:
         self.index = 0  # the node's applied index when the command ran
         self.once: tuple[str, ...] = ()  # the prefix of a write that is retried until answered
         self.is_hashed = False  # every node that it was sent to adds a hash to that prefix
+        self.is_probe = False  # the newest attempt only asks for the stored answer
         self.is_in_doubt = False  # the write has been retried
 
 
@@ -229,6 +231,9 @@ class Clients:
         pending.may_be_doubt = True
         if service.host.store.level < HASHED_REPEATS:
             pending.is_hashed = False
+        pending.is_probe = pending.is_in_doubt and self.random.random() < 0.3
+        if pending.is_probe:
+            words[3] = "0"
         if pending.kind in LOCKING and self.random.random() < 0.5:
             row = service.front.rows.find_at(0, pending.kind)
             row.noop_score = 48  # guess that such writes change nothing, rightly or not
@@ -269,6 +274,9 @@ class Clients:
             value = self._carried(value)
             if pending.is_in_doubt and isinstance(value, (*SURELY_NOT, OutOfMemory)):
                 value = Uncertain("as before")
+            if pending.is_probe and isinstance(value, (TooLate, Forgotten)):
+                value = Uncertain("no answer is stored yet")
+                pending.may_be_doubt = False
         if self.simulation.faults.get("unexpected exception") and is_surprised(value):
             value = Uncertain(str(value))
         if isinstance(value, Uncertain):

@@ -207,3 +207,16 @@ def test_a_write_whose_time_is_up_says_what_its_attempts_got() -> None:
     took(operation, ReplyError("TRYAGAIN shop has version 1"), ONE, 101.0)
     with pytest.raises(TooLate, match="the attempt before it got: shop has version 1"):
         took(operation, ReplyError("TOOLATE by 3 ms"), TWO, 109.0)
+
+
+def test_a_refused_retry_goes_on_while_no_answer_is_stored() -> None:
+    operation = ClusterOperation(greeted(), ["INCR", "n"], WRITE, 100.0, 10.0)
+    first = words(operation.frame(100.0))
+    took(operation, ReplyError("UNCERTAIN the leader has gone"), ONE, 100.0)
+    for reply in ("TOOLATE", "FORGOTTEN", "OOM from release 0.7"):
+        assert words(operation.frame(101.0)) == first
+        took(operation, ReplyError("OOM full"), ONE, 101.0)
+        assert words(operation.frame(101.0)) == [*first[:3], "0", *first[4:]]
+        took(operation, ReplyError(reply), ONE, 101.0)
+    with pytest.raises(Uncertain, match=r"may have happened.*full"):
+        took(operation, ReplyError("OOM full"), ONE, 110.0)
