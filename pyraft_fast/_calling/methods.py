@@ -183,6 +183,9 @@ class OrderedSender:
 
     def _send(self, call: Future | None) -> None:
         while call is not None:  # a loop, because many calls in a row may be answered at once
+            if call.is_abandoned:
+                call = self._skip(call)
+                continue
             try:
                 sent = self._ask([*call.cmd])
             except BaseException:  # of a signal handler; later calls must not wait for this one
@@ -195,6 +198,14 @@ class OrderedSender:
                 sent.add_done_callback(partial(self._continue, call))
                 return
             call = self._answer(call, sent)
+
+    def _skip(self, call: Future) -> Future | None:
+        """End the first call, which was cancelled, and return the next one to send."""
+        with self._lock:
+            self._queue.popleft()
+            following = self._queue[0] if self._queue else None
+        call.set(TryAgain("not executed, because it was cancelled before it was sent"))
+        return following
 
     def _continue(self, call: Future, sent: Future) -> None:
         self._send(self._answer(call, sent))

@@ -82,6 +82,7 @@ class Operation:
         "_is_probe_due",
         "_is_probe_sent",
         "_last_error",
+        "_made_at",
         "_seconds",
         "_sent_at",
         "_session",
@@ -107,6 +108,7 @@ class Operation:
         self._seconds = TAKEOVER_SECONDS_MAX if seconds is None else seconds
         self._sessions = sessions
         self._session: ClientSession | None = None
+        self._made_at = now
         self._sent_at = now
         self._has_doubts = False  # an attempt may have taken effect
         self._is_probe_due = False
@@ -141,6 +143,10 @@ class Operation:
     def goes_on(self, now: float) -> None:
         """Begin the timeout anew. It does not run while a command is blocked on a healthy node."""
         self.deadline = now + self._seconds
+
+    def deadline_after(self, moment: float) -> float:
+        """When a queued command, even a plain one, gives up if no answer follows `moment`."""
+        return max(self._made_at, moment) + self._seconds
 
     def count_from(self, moment: float) -> None:
         """Like `goes_on`, for a moment that may lie before the command was made."""

@@ -1,8 +1,12 @@
 """Takes calls through their attempts from callbacks, so that a call costs no task and no timer.
 
-    Sender.start ─► Sender.send ─► a transport ─► PendingCall.finish
+    Sender.admit ─► Sender.send ─► a transport ─► PendingCall.finish
                          ▲              └───────► PendingCall.failed ─► a pause ─┐
                          └───────────────────────────────────────────────────────┘
+
+Calls beyond `UNDER_WAY_MAX` queue, so that a burst of writes needs no more sessions than that. Time
+in the queue is free only while answers arrive (law 6). Reads have a queue of their own, and calls
+that may block have none.
 
 Only one thread at a time works on a call's attempts. Its timeout may strike in any thread.
 """
@@ -10,7 +14,7 @@ Only one thread at a time works on a call's attempts. Its timeout may strike in 
 from __future__ import annotations
 
 import threading
-from collections import deque
+from collections import OrderedDict
 from math import inf
 from typing import Any, Final, Protocol
 
@@ -19,7 +23,7 @@ from pyraft_fast._calling.timers import LoopClock
 from pyraft_fast.errors import TryAgain, Unavailable
 from pyraft_fast.future import Future
 
-UNDER_WAY_MAX: Final = 1000  # calls in flight that need a place; further ones queue
+UNDER_WAY_MAX: Final = 1000  # writes in flight, and as many reads
 # Calls that leave together. If all of a turn did, the node would idle while a program makes them,
 # and the program while the node runs them.
 GATHERED_MAX: Final = 16
@@ -40,17 +44,14 @@ class Carrier(Protocol):
 class PendingCall(Future):
     """The answer to a command that may need several attempts."""
 
-    __slots__ = (
-        "_is_late", "_is_sent", "_sender", "carrier", "has_place", "is_queued", "number",
-        "operation",
-    )  # fmt: skip
+    __slots__ = ("_is_late", "_is_sent", "_sender", "carrier", "number", "operation", "queue")
 
     def __init__(self, sender: Sender, operation: Operation, offset: int = 0) -> None:
         Future.__init__(self, operation.words, offset)
         self.operation = operation
         self.carrier: Carrier | None = None
         self.number = 0  # by which the carrier knows it
-        self.has_place = self.is_queued = False
+        self.queue: SendQueue | None = None  # that it waits in, or has a place of
         self._sender = sender
         self._is_sent = self._is_late = False
 
@@ -62,7 +63,7 @@ class PendingCall(Future):
         operation = self.operation
         if self._is_late:
             self.finish(operation.timed_out())
-        elif self.is_abandoned and (operation.tries or operation.kind.waits):
+        elif self.is_abandoned:
             self.finish(operation.given_up("was cancelled"))
         else:
             return True
@@ -88,14 +89,24 @@ class PendingCall(Future):
         self._sender.ended(self, value)
         self.set(value)
 
+    def deadline(self) -> float:
+        """When the call times out, unless its queue moves before that."""
+        queue = self.queue
+        if queue is not None and self in queue.waiting:
+            return self.operation.deadline_after(queue.answered_at)
+        return self.operation.deadline
+
     def time_out(self) -> None:
         """Tell the caller that its time is up. An attempt in flight keeps its session."""
         self._is_late = True
-        if self.is_queued:
-            name = self.operation.name
-            self.set(TryAgain(f"{name} did not happen: too many writes were ahead of it"))
+        operation, queue = self.operation, self.queue
+        if queue is not None and queue.withdraw(self):
+            self.queue = None
+            others = "writes" if operation.kind.is_write else "reads"
+            why = f"too many {others} were ahead of it"
+            self.finish(TryAgain(f"{operation.name} did not happen: {why}"))
         else:
-            self.set(self.operation.timed_out(self._is_sent))
+            self.set(operation.timed_out(self._is_sent))
 
     # As a future
 
@@ -118,6 +129,43 @@ class PendingCall(Future):
         Future._wait(self, timeout, None if carrier is None else carrier.wait_for(self, timeout))
 
 
+class SendQueue:
+    """A number of places for calls in flight, and the calls that wait for one. For any thread."""
+
+    def __init__(self) -> None:
+        self.waiting: OrderedDict[PendingCall, None] = OrderedDict()
+        self.answered_at = -inf  # when the queue last moved because a call got its answer
+        self._lock = threading.RLock()  # a signal handler may make a call
+        self._places = UNDER_WAY_MAX
+
+    def enter(self, call: PendingCall) -> bool:
+        """Give a call a place. Returns False if it has to wait."""
+        with self._lock:
+            if self._places > 0:
+                self._places -= 1
+                return True
+            self.waiting[call] = None
+            return False
+
+    def withdraw(self, call: PendingCall) -> bool:
+        """Take a call out of the queue. Returns False if it has a place already."""
+        with self._lock:
+            is_waiting = call in self.waiting
+            self.waiting.pop(call, None)
+            return is_waiting
+
+    def release(self) -> PendingCall | None:
+        """Free a place, and return the call that gets it."""
+        with self._lock:
+            if not self.waiting:
+                self._places += 1
+                return None
+            call = next(iter(self.waiting))
+            call.operation.count_from(self.answered_at)
+            del self.waiting[call]
+            return call
+
+
 class Sender:
     """The calls of one program or client. A subclass knows how to `send` an attempt."""
 
@@ -126,10 +174,8 @@ class Sender:
         self.calls: dict[PendingCall, None] = {}  # all that have not ended
         self._limited: dict[PendingCall, None] = {}  # those that can time out in flight
         self._armed_at = inf
-        self._lock = threading.Lock()
-        self._places = UNDER_WAY_MAX
-        self._queue: deque[PendingCall] = deque()
-        self._answered_at = -inf  # when the queue last moved because a call got its answer
+        self._writes = SendQueue()
+        self._reads = SendQueue()
 
     def send(self, call: PendingCall) -> None:
         """Make an attempt, which ends with the call's `finish` or `failed`."""
@@ -139,46 +185,39 @@ class Sender:
         """Make the next attempt after a pause."""
         self.clock.call_later(seconds, lambda: self.send(call))
 
-    def take_place(self, call: PendingCall) -> bool:
-        """Count a call as under way. If there are too many, it is sent when its turn has come."""
-        call.has_place = True
-        with self._lock:
-            if self._places:
-                self._places -= 1
-                return True
-            call.is_queued = True
-            self._queue.append(call)
-        return False
+    def admit(self, call: PendingCall) -> bool:
+        """Take a new call. Returns False if it has to queue; `send` then gets it in its turn."""
+        self.calls[call] = None
+        operation = call.operation
+        if operation.kind.waits:
+            return True
+        queue = call.queue = self._writes if operation.kind.is_write else self._reads
+        has_place = queue.enter(call)
+        if not (has_place and operation.is_plain):
+            self._limit(call)
+        return has_place
 
     def ended(self, call: PendingCall, value: Any) -> None:
         """Forget a call, and give its place to the next one."""
         self.calls.pop(call, None)
         self._limited.pop(call, None)
-        if not call.has_place:
+        queue, call.queue = call.queue, None
+        if queue is None:
             return
-        with self._lock:
-            if not self._queue:
-                self._places += 1
-                return
-            following = self._queue.popleft()
-        if not isinstance(value, Unavailable):
-            self._answered_at = self.clock.time()
-        self._extend(following)
-        following.is_queued = False
-        self._leave_queue(following)
+        if queue.waiting and not isinstance(value, Unavailable):
+            queue.answered_at = self.clock.time()
+        following = queue.release()
+        if following is not None:
+            self.send_later(following, 0.0)
 
-    def _extend(self, call: PendingCall) -> None:
-        """A queued call's timeout counts from the last answer ahead of it (law 6)."""
-        call.operation.count_from(self._answered_at)
-
-    def _leave_queue(self, call: PendingCall) -> None:
-        self.send_later(call, 0.0)
-
-    def limit(self, call: PendingCall) -> None:
+    def _limit(self, call: PendingCall) -> None:
         """Let a call time out at its deadline, even in the middle of an attempt."""
         self._limited[call] = None  # before looking at `_armed_at`; `_expire` does the reverse
-        if call.operation.deadline < self._armed_at:
-            self._arm(call.operation.deadline)
+        if call not in self.calls:  # another thread has taken it from the queue, and ended it
+            self._limited.pop(call, None)
+        deadline = call.deadline()
+        if deadline < self._armed_at:
+            self._arm(deadline)
 
     def _arm(self, deadline: float) -> None:
         """One timer serves all calls, since nearly all are answered long before their deadline."""
@@ -193,10 +232,9 @@ class Sender:
         now = max(self.clock.time(), armed_at)
         calls = list(self._limited)
         for call in calls:
-            if call.is_queued:
-                self._extend(call)
-            if call.operation.deadline > now:
-                earliest = min(earliest, call.operation.deadline)
+            deadline = call.deadline()
+            if deadline > now:
+                earliest = min(earliest, deadline)
             else:
                 self._limited.pop(call, None)
                 call.time_out()

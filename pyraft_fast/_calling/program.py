@@ -181,16 +181,10 @@ class ProgramSender(Sender):
         return call
 
     def _start(self, call: ProgramCall, blocks: bool) -> Future:
-        operation = call.operation
         if len(self.calls) >= CALLS_MAX:
             call.set(too_many_calls())
-            return call
-        self.calls[call] = None
-        if not (operation.is_plain or operation.kind.waits):
-            self.limit(call)
-            if operation.kind.is_write and not self.take_place(call):
-                return call
-        self._attempt(call, blocks)
+        elif self.admit(call):
+            self._attempt(call, blocks)
         return call
 
     # Attempts

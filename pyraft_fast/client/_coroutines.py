@@ -174,19 +174,9 @@ class ClusterSender(Sender):
         seconds = self._client.timeout if timeout is None else timeout
         operation = ClusterOperation(self._cluster, words, kind, time.monotonic(), seconds)
         call = ClientCall(self, operation)
-        self.calls[call] = None
-        if kind.waits:
-            self.send(call)
-        elif self.take_place(call):
-            self.limit(call)
+        if self.admit(call):
             self.send(call)
         return call
-
-    def _leave_queue(self, call: PendingCall) -> None:
-        """A command's timeout begins with its first attempt."""
-        call.operation.goes_on(time.monotonic())
-        self.limit(call)
-        self.send_later(call, 0.0)
 
     def send(self, call: Any) -> None:
         """See `Sender`."""

@@ -237,6 +237,14 @@ def test_a_whole_queue_times_out_at_once_in_an_outage(monkeypatch: pytest.Monkey
                 call.get()
 
 
+def test_a_cancelled_call_leaves_an_ordered_queue_without_being_sent(cluster: Cluster) -> None:
+    counter = cluster.node.ordered()[Counter]
+    first, cancelled, last = counter.down(), counter.up(), counter.up()
+    cancelled.cancel()
+    cluster[Counter].up()
+    assert (first.get(), last.get()) == (0, 1)
+
+
 @pytest.mark.parametrize("timeout", [0, -1, None, "5", float("nan"), float("inf")])
 def test_a_wrong_timeout_is_refused(cluster: Cluster, timeout: Any) -> None:
     with pytest.raises(ConfigError, match="a timeout is"):
