@@ -36,7 +36,7 @@ class ResultHeader(NamedTuple):
     base: bytes = b""  # the id of the state that it was computed from
     term: int = 0  # a new term moves the deadlines in `Leases` tables
     since_ms: int = 0  # the calls saw items as expired that had ended by then
-    until_ms: int = 0  # an item that they saw ends then; 0 if none does
+    until_ms: int = 0  # an item that they saw ends then, or a caller's time; 0 if neither does
     changing: int = 0  # how many calls change something
     parts: int = 0  # earlier commands that hold the beginning of `results`
     results: bytes = b""  # msgpack: the result of each call, by its position in the entry
@@ -50,6 +50,10 @@ class ResultHeader(NamedTuple):
         That is the batch's own node, unless `results` holds a `Delegation`.
         """
         return not self.term
+
+    def has_expired(self, time_ms: int) -> bool:
+        """Whether an entry with this time comes too late for its results."""
+        return 0 < self.until_ms <= time_ms
 
     def encode(self) -> bytes:
         """As the beginning of an entry's payload."""

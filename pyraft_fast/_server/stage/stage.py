@@ -244,7 +244,8 @@ class Stage:
             if ours is None and self._follows_in_order(staged):
                 return
             if is_ours or ours is None or ours.is_returned:
-                staged.misses += ours is not None and 0 < ours.until_ms <= head.time_ms
+                if ours is not None and ours.has_expired(head.time_ms):
+                    staged.note_expiry(head.time_ms)
                 self._start_over(staged.session if self._ahead(staged) > 1 else None)
                 return
 
@@ -505,9 +506,7 @@ class Stage:
         store, reader = self._host.store, self._reader
         now_ms = reader.read_queue.clock_ms
         goes_on = progress.done > progress.batch_at or progress.is_held
-        # Suppose the calls take 100 ms, and one of the items that they see expires every 10 ms.
-        # They can only succeed if they run for the time at which they will be done.
-        early_ms = staged.took_ms * 5 // 4 if staged.misses and not goes_on else 0
+        early_ms = 0 if goes_on else staged.early_ms
         if self._leads:
             now_ms = max(now_ms, self._log_time_ms()) + early_ms
         now_ms = progress.now_ms = max(now_ms, progress.now_ms)
@@ -553,7 +552,7 @@ class Stage:
         )  # fmt: skip
         if progress.errors:
             self._results.own_errors[header.id] = progress.errors
-        is_early = staged.misses and self._leads
+        is_early = staged.early_ms and self._leads
         self._seal(staged, header, progress.now_ms - self._log_time_ms() if is_early else 0)
 
     def _run_calls(self, staged: Staged, progress: Progress) -> None:
@@ -593,6 +592,7 @@ class Stage:
                 progress.errors[position] = answer
             if write is not None:
                 progress.limit(write.until_ms + 1)
+                staged.callers_until_ms = min(staged.callers_until_ms, write.until_ms)
                 if not isinstance(answer, KEEP_NUMBER):
                     staged.numbers[write.session] = write.number
                     progress.sessions[position] = write.fields()

@@ -20,7 +20,7 @@ cdef class Progress:
 
 @cython.final
 cdef class Staged(CallTally):
-    cdef public object batch, header, entry, took_ms, newer_nid
+    cdef public object batch, header, entry, took_ms, early_ms, callers_until_ms, newer_nid
     cdef public tuple key, session
     cdef public list batches, keys, parts, changes
     cdef public dict numbers

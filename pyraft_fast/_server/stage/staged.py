@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Any, Final, TypeAlias
 
 from msgspec.msgpack import encode
@@ -72,8 +73,10 @@ class Staged(CallTally):
         self.is_change_set = False
         self.is_open = False  # its calls have run, and another batch may join it
         self.is_repeated = False  # an entry with this batch was skipped, so it gets one of its own
-        self.misses = 0  # how often an item expired before the entry was stamped
+        self.misses = 0  # how often its results expired before the entry was stamped
         self.took_ms = 0
+        self.early_ms = 0  # its calls run for a time that is this far ahead
+        self.callers_until_ms = inf  # the earliest deadline among the calls that have run
         self.header: ResultHeader | None = None  # None if there is nothing to compute
         self.entry: Computed | None = None  # None until it may be proposed
         self.parts: list[bytes] = []
@@ -92,12 +95,26 @@ class Staged(CallTally):
         self.keys.append(other.key)
         self.payload_bytes += other.payload_bytes
 
+    def note_expiry(self, time_ms: int) -> None:
+        """The results had expired when the entry was stamped. Plan the next attempt.
+
+        Suppose the calls take 100 ms, and one of the items that they see expires every 10 ms. They
+        can only succeed if they run for the time at which they will be done, and their entry waits
+        until then. But a call whose deadline comes before that would not run, and the stage would
+        wait for nothing.
+        """
+        self.misses += 1
+        needed_ms = self.took_ms * 5 // 4
+        self.early_ms = needed_ms if time_ms + needed_ms < self.callers_until_ms else 0
+
     def anew(self) -> list[Staged]:
         """Its batches without their results, for another attempt."""
         again = []
         for batch in self.batches:
             staged = Staged(batch)
-            staged.is_repeated, staged.misses, staged.took_ms = True, self.misses, self.took_ms
+            staged.is_repeated = True
+            staged.misses = self.misses
+            staged.early_ms = self.early_ms
             again.append(staged)
         return again
 

@@ -17,6 +17,7 @@ from pyraft_fast._server.stage.trials import CHILDREN_MAX
 from pyraft_fast._server.stage.watchdog import BUSY_SECONDS
 from pyraft_fast.machines._classes.timers import TimerTable
 from tests.sim.cluster import Cluster
+from tests.sim.scenarios.proposals import Intercepted
 from tests.support.samples import sample
 
 
@@ -450,3 +451,19 @@ def test_a_node_knows_the_verdicts_as_soon_as_it_has_restarted(cluster):
         cluster.run(0.01)
         assert node.service.shard.supervisor.suspects.guilty_commands()
         cluster.kill(node)
+
+
+def test_writes_go_on_as_soon_as_one_that_has_outlasted_its_caller_ends(cluster):
+    late, other = map(cluster.client, cluster.followers())
+    leader, held = cluster.leader(), []
+    until_ms = late.call("raft.clock") + 200
+    # On virtual time, the entry would leave when the write begins.
+    Intercepted(leader, lambda payload, send: send() if held else held.append(send))
+    dropped = late.send("raft.once", "session", 1, until_ms, "photos.shrink", "slow")
+    cluster.run(0.41)
+    leader.serving.soon(held[0])
+    reply = other.send("photos.shrink", "quick")
+    assert reply.result() == 1
+    assert reply.seconds < 0.2
+    with pytest.raises(Exception, match="too late"):
+        dropped.result()
