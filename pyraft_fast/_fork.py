@@ -16,7 +16,7 @@ import gc
 import os
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
@@ -29,6 +29,8 @@ ASLEEP_SECONDS_MAX: Final = 0.01  # for the first child; the tenth gets ten time
 POLL_MS: Final = 2
 OOM_SCORE: Final = "/proc/self/oom_score_adj"
 OOM_SCORE_MAX: Final = b"1000"
+STDERR: Final = 2
+PROBED_DESCRIPTORS_MAX: Final = 1 << 16  # without /proc; a container's own limit can be a billion
 
 
 def fork() -> int:
@@ -188,24 +190,34 @@ def kill_and_reap(pid: int) -> None:
 
 
 def detach(kept: int) -> None:
-    """Call this first in the child. It lowers its priority, and closes descriptors but `kept`."""
+    """Call this first in a child. It lowers its priority, and lets go of all files but `kept`."""
     with contextlib.suppress(OSError):
         os.nice(NICENESS)
     if has_default_policy():
         set_batch(True)
     signal.set_wakeup_fd(-1)
-    close_all_but(kept)
+    release_all_but(kept)
 
 
-def close_all_but(kept: int) -> None:
-    """Close every descriptor except `kept` and the three standard ones.
+def release_all_but(kept: int) -> None:
+    """Point every descriptor at /dev/null, except `kept` and the three standard ones.
 
-    On some Python builds `os.closerange` tries each number in turn, and a container's limit can be
-    a billion. So the range ends at the highest open descriptor.
+    Closing them would free their numbers, which the program's objects still use. If its log is
+    descriptor 3, a snapshot would get that number. A thread that a fork hook has started, such as
+    OpenTelemetry's metric reader, would then log into the snapshot.
     """
+    null = os.open(os.devnull, os.O_RDWR)
+    while null <= STDERR:  # the program has closed a standard stream, but may still print
+        null = os.dup(null)
+    for fd in _possible_descriptors():
+        if fd > STDERR and fd not in (kept, null):
+            with contextlib.suppress(OSError):  # it is not open
+                os.dup2(null, fd, inheritable=os.get_inheritable(fd))
+    os.close(null)
+
+
+def _possible_descriptors() -> Iterable[int]:
     try:
-        end = max(map(int, os.listdir(DESCRIPTORS))) + 1
+        return [int(name) for name in os.listdir(DESCRIPTORS)]
     except OSError:  # /proc is not mounted, or every descriptor is in use
-        end = os.sysconf("SC_OPEN_MAX")
-    os.closerange(3, kept)
-    os.closerange(max(3, kept + 1), end)
+        return range(PROBED_DESCRIPTORS_MAX)

@@ -91,6 +91,31 @@ def start_thread(
     return None
 
 
+def start_job(function: Callable[[], object], name: str) -> None:
+    """Run a function that waits only for the disk in a real thread, or here if none can start.
+
+    An executor would not do: it refuses work once the main thread has ended, and under gevent it
+    blocks its loop. Unlike `start_thread`, this makes no hub, which could never be freed.
+    """
+    monkey = _monkey()
+    try:
+        if monkey is None:
+            start_thread(function, name)
+        else:
+            monkey.get_original("_thread", "start_new_thread")(_run_without_hub, (function,))
+    except RuntimeError:
+        function()
+
+
+def _run_without_hub(function: Callable[[], object]) -> None:
+    ident = _monkey().get_original("_thread", "get_ident")()
+    _ours.add(ident)
+    try:
+        function()
+    finally:
+        _ours.discard(ident)
+
+
 def start_ticker(function: Callable[[], bool], seconds: float) -> None:
     """Call a function regularly in a thread until it returns False. Not under gevent."""
 

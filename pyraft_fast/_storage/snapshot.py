@@ -11,8 +11,9 @@ A large value is split into items [key, type code, part, deadline, number, more]
 Parts are numbered from 0. Only the first has the deadline, and `more` is false in the last.
 Readers get the joined value.
 
-A file gets its final name only after it is fully synced, so any defect in it is later damage. Items
-are plain msgpack and are never executed. Their meaning is up to the caller.
+A file gets its final name only after it has been synced, read back and verified, so any defect in
+it is later damage. Items are plain msgpack and are never executed. Their meaning is up to the
+caller.
 """
 
 from __future__ import annotations
@@ -131,33 +132,67 @@ def write_snapshot(
     disk: Disk = OS_DISK,
     check_abort: Callable[[], None] | None = None,
 ) -> int:
-    """Write a snapshot durably to `path`, and return its size in bytes.
+    """Write a snapshot durably to `path`, verify it, and return its size in bytes.
+
+    `check_abort` is called before each record is written, so that the caller can abort. Raises
+    SnapshotError with the key that cannot be encoded, or StorageError.
+    """
+    size = write_temporary(path, meta, items, disk, check_abort)
+    with _removed_on_failure(path, disk):
+        publish_snapshot(path, disk)
+    return size
+
+
+def write_temporary(
+    path: str,
+    meta: Meta,
+    items: _Items,
+    disk: Disk = OS_DISK,
+    check_abort: Callable[[], None] | None = None,
+) -> int:
+    """The first half of `write_snapshot`: write and sync a temporary file next to `path`.
 
     This is safe in a forked child: it uses no threads or logging. For a store, it needs memory for
-    a few chunks. The temporary file is in the same folder, and is removed on failure. `check_abort`
-    is called before each record, so that the caller can abort.
-
-    Raises SnapshotError with the key that cannot be encoded, or StorageError on a disk error.
+    a few chunks. The file is removed on failure.
     """
     temporary = path + names.TEMPORARY
     with failing("make", temporary):
         fd = disk.create(temporary)
-    try:
-        size = _RecordWriter(disk, fd, meta, check_abort).write_all(items)
-        disk.fdatasync(fd)
-        disk.close(fd)
-        fd = -1
+    with _removed_on_failure(path, disk), failing("write", path):
+        try:
+            size = _RecordWriter(disk, fd, meta, check_abort).write_all(items)
+            disk.fdatasync(fd)
+        finally:
+            disk.close(fd)
+    return size
+
+
+def publish_snapshot(
+    path: str, disk: Disk = OS_DISK, check_abort: Callable[[], None] = lambda: None
+) -> None:
+    """The second half: verify the temporary file, and durably rename it to `path`.
+
+    Whoever wrote the file must be unable to change it any more. `check_abort` is called after each
+    record. Raises StorageError or DamagedFile, and leaves the temporary file to the caller.
+    """
+    temporary = path + names.TEMPORARY
+    for _ in _checked_records(temporary, _records(temporary, disk)):
+        check_abort()
+    check_abort()
+    with failing("write", path):
         disk.rename(temporary, path)
         disk.fsync_dir(os.path.dirname(path) or ".")
-    except BaseException as error:
-        if fd >= 0:
-            disk.close(fd)
+
+
+@contextlib.contextmanager
+def _removed_on_failure(path: str, disk: Disk) -> Iterator[None]:
+    """Remove the temporary file of `path` if the block raises."""
+    try:
+        yield
+    except BaseException:
         with contextlib.suppress(OSError):  # report the original error
-            disk.unlink(temporary)
-        if isinstance(error, OSError):
-            raise failed("write", path, error) from error
+            disk.unlink(path + names.TEMPORARY)
         raise
-    return size
 
 
 class _RecordWriter:
@@ -257,7 +292,7 @@ def items_in_steps(
     """
     joiner = PartJoiner()
     try:
-        for record in _checked_records(path, disk):
+        for record in _checked_records(path, _records(path, disk)):
             if header(record).kind == KIND_CHUNK:
                 yield from joiner.items(ChunkItems(record[HEADER_SIZE:], text_code))
         joiner.end()
@@ -268,12 +303,18 @@ def items_in_steps(
 def verify_snapshot(path: str, disk: Disk = OS_DISK) -> Meta:
     """Check every byte of a snapshot without decoding items. Raises StorageError, DamagedFile."""
     meta: Meta | None = None
-    for record in _checked_records(path, disk):
+    for record in _checked_records(path, _records(path, disk)):
         if meta is None:
             meta = _decode_meta(path, record)
     if meta is None:
         raise _damaged(path, 0, "it is empty")
     return meta
+
+
+def verify_stream(name: str, pieces: Iterable[bytes]) -> None:
+    """Check every byte of a snapshot that arrives in pieces of any size. Raises DamagedFile."""
+    for _ in _checked_records(name, _streamed_records(name, pieces)):
+        pass
 
 
 def newest_valid(
@@ -467,11 +508,32 @@ def _read_record(disk: Disk, fd: int, path: str, offset: int, size: int) -> byte
     return record
 
 
-def _checked_records(path: str, disk: Disk) -> Iterator[bytes]:
+def _streamed_records(name: str, pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Like `_records`, for bytes that can be read only once."""
+    pending = bytearray()
+    offset = 0
+    for piece in pieces:
+        pending += piece
+        while len(pending) >= HEADER_SIZE:
+            length = header(pending).length
+            if not HEADER_SIZE <= length <= RECORD_BYTES_MAX:
+                raise _damaged(name, offset, f"a record of {length} bytes does not fit")
+            if len(pending) < length:
+                break
+            if not verify(pending):
+                raise _damaged(name, offset, "a record is corrupt")
+            yield bytes(pending[:length])
+            del pending[:length]
+            offset += length
+    if pending:
+        raise _damaged(name, offset, "it ends inside a record")
+
+
+def _checked_records(path: str, records: Iterable[bytes]) -> Iterator[bytes]:
     """Yield META and the CHUNKs, then check that none is missing, misplaced or extra."""
     checksum = count = offset = 0
     end: bytes | None = None
-    for record in _records(path, disk):
+    for record in records:
         kind = header(record).kind
         if end is not None:
             raise _damaged(path, offset, "something follows its end")

@@ -91,13 +91,13 @@ SNAPSHOTS: Final[list[Bug]] = [
     bug(
         "snapshot-renamed-before-sync",
         "a snapshot gets its name before its bytes are on disk, and the log goes",
-        (f"{_SNAPSHOT}write_snapshot", "disk.fdatasync(fd)", "pass"),
+        (f"{_SNAPSHOT}write_temporary", "disk.fdatasync(fd)", "pass"),
         seeds=300,
     ),
     bug(
         "segments-deleted-before-snapshot-durable",
         "the log goes while the snapshot's name may still be lost",
-        (f"{_SNAPSHOT}write_snapshot", 'disk.fsync_dir(os.path.dirname(path) or ".")', "pass"),
+        (f"{_SNAPSHOT}publish_snapshot", 'disk.fsync_dir(os.path.dirname(path) or ".")', "pass"),
     ),
     bug(
         "received-snapshot-not-synced",
@@ -113,6 +113,16 @@ SNAPSHOTS: Final[list[Bug]] = [
         "a snapshot is believed without its checksums",
         (f"{_SNAPSHOT}_read_record", " or not verify(record)", ""),
         (f"{_SNAPSHOT}_is_end_of", "== [count, checksum]", "is not None"),
+    ),
+    bug(
+        "written-snapshot-not-verified",
+        "a child's snapshot counts without being read back, and the log goes",
+        (
+            f"{_SNAPSHOT}publish_snapshot",
+            "_checked_records(temporary, _records(temporary, disk))",
+            "()",
+        ),
+        seeds=40,
     ),
     bug(
         "stale-snapshot-over-newer-log",

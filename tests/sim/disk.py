@@ -76,6 +76,7 @@ class FakeDisk:
         self.was_short = False  # free space was queried while the capacity was limited
         self.short_writes = 0.0  # the share of reads and writes that transfer only a part
         self.short_write_unit_bytes = SECTOR  # the kernel copies page by page
+        self.stray_lines = 0  # how many of the next snapshots are damaged while they are written
         self.failures: dict[str, Failure] = {}
         self.traps: dict[str, list[int | Trap]] = {}
         self.crash_at: int | None = None  # the power fails when `steps` reaches this
@@ -105,6 +106,7 @@ class FakeDisk:
         self.failures.clear()
         self.capacity = self.crash_at = None
         self.short_writes = 0.0
+        self.stray_lines = 0
 
     def _fault(self, number: int, path: str) -> OSError:
         """Record a fault and return its error."""
@@ -135,6 +137,16 @@ class FakeDisk:
         file.durable[offset] ^= mask
         if offset < len(file.live):
             file.live[offset] ^= mask
+
+    def write_stray_line(self, path: str) -> None:
+        """If `stray_lines` says so, log into a new snapshot, as a thread of the program might."""
+        if self.stray_lines:
+            self.stray_lines -= 1
+            file = self.files[path]
+            offset = self.random.choice([0, self.random.randrange(len(file.live)), len(file.live)])
+            self._store(file, b"WARNING cannot export metrics\n", offset)
+            self._harden(file)
+            self.count("damaged snapshot")
 
     def zero_end(self, path: str, size: int) -> None:
         """Turn the last `size` bytes that were written to a segment into zeros."""

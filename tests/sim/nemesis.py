@@ -47,9 +47,10 @@ FAULTS = {
     "demoted or promoted": 1,
     "stopped in order": 2,
     "another program": 3,
+    "damaged snapshot": 3,
 }
 ARMED = ("crash point", "full disk", "failed sync", "short writes")  # counted when they trigger
-ARMED += ("unexpected exception", "failed system call")
+ARMED += ("unexpected exception", "failed system call", "damaged snapshot")
 RARE = ("create", "rename", "unlink", "sync folder")  # infrequent disk operations
 MACHINES_MAX = 7
 BEHIND_SECONDS = 0.4  # how long to pause a node so that it needs a snapshot
@@ -509,6 +510,14 @@ class Nemesis:
     def _snapshot(self) -> bool:
         machine = self._up()
         if machine is not None:
+            self._ask_snapshot(machine)
+        return machine is not None
+
+    def _damaged_snapshot(self) -> bool:
+        """Unlike bit rot, this excuses nothing, and may strike every node at once."""
+        machine = self._up()
+        if machine is not None:
+            machine.disk.stray_lines = self.random.choice([1, 3, 10])
             self._ask_snapshot(machine)
         return machine is not None
 

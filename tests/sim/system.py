@@ -15,7 +15,8 @@ from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._storage.disk import write_all
-from pyraft_fast._storage.snapshot import snapshot_path, write_snapshot
+from pyraft_fast._storage.names import TEMPORARY
+from pyraft_fast._storage.snapshot import snapshot_path, write_temporary
 from pyraft_fast.errors import RaftException
 from tests.sim.loop import PowerLoss, Process
 
@@ -274,13 +275,17 @@ class SimSnapshotWriter(SnapshotWriter):
         if not self.busy:
             return
         try:
-            write_snapshot(self._path, meta, items, disk=self._process.machine.disk)
+            write_temporary(self._path, meta, items, disk=self._process.machine.disk)
         except RaftException as error:
             self._pid = 0
             self._finish(str(error))
         else:
             self._pid = 0
-            self._finish("")
+            self._process.machine.disk.write_stray_line(self._path + TEMPORARY)
+            self._verify()
+
+    def _in_thread(self, job: Callable[[], None]) -> None:
+        SimThread(self._process, job).start()
 
     def stop(self) -> None:
         self._pid = 0

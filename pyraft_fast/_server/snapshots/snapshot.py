@@ -1,10 +1,14 @@
 """Writes snapshots from a forked child, one at a time, while the parent keeps serving.
 
 The fork happens between two log entries, so the child sees the data at exactly one index. The child
-first closes the descriptors it does not need, so that it cannot keep a socket or lock alive after
+first releases the descriptors it does not need, so that it cannot keep a socket or lock alive after
 the parent exits. It takes no locks and logs nothing. It leaves through `os._exit`, which does not
 flush the parent's buffers a second time. Before each record, it checks that the parent is still
 alive.
+
+The program's threads may run in the child too, so its word is not enough. It leaves a temporary
+file, which a thread of ours verifies and renames once the child has ended. Until then, no restart,
+peer or backup can find the snapshot, and nothing is deleted in its favour.
 
 A failure is logged with its cause, such as a full disk or a key that cannot be encoded. No data are
 lost: the log is kept, and the snapshot is retried later. A child that hangs (see `_fork`) is
@@ -22,12 +26,14 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, NoReturn
 
 from pyraft_fast._fork import detach, fork, kill_and_reap
+from pyraft_fast._ipc.os_threads import start_job
 from pyraft_fast._limits import MIB
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.snapshots.stall_watch import StallWatch
-from pyraft_fast._storage.disk import FULL, Disk, read_exactly, replace_file
+from pyraft_fast._server.snapshots.verification import Verification
+from pyraft_fast._storage.disk import FULL, Disk, opened, read_exactly, replacing_file
 from pyraft_fast._storage.names import TEMPORARY
-from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
+from pyraft_fast._storage.snapshot import Meta, snapshot_path, verify_snapshot, write_temporary
 from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.future import Future
 
@@ -49,7 +55,7 @@ Waiter = tuple[Future, str | None]  # the future for the path, and where to copy
 class SnapshotWriter:
     """Runs at most one snapshot child at a time. Loop thread only.
 
-    `taken(path, index, term)` is called when a snapshot is durable.
+    `taken(path, index, term)` is called when a snapshot is verified and durable.
     """
 
     def __init__(
@@ -62,6 +68,7 @@ class SnapshotWriter:
         self.target = ""  # where to write, if not among the node's snapshots
         self._pid = 0
         self._pipe = -1
+        self._verification: Verification | None = None
         self._meta: Meta | None = None
         self._path = ""
         self._result = b""
@@ -81,13 +88,13 @@ class SnapshotWriter:
 
     @property
     def busy(self) -> bool:
-        """Whether a snapshot is being written."""
-        return self._pid != 0
+        """Whether a snapshot is being written or verified."""
+        return self._pid != 0 or self._verification is not None
 
     @property
     def may_start(self) -> bool:
         """Whether an automatic snapshot may begin now."""
-        return self._pid == 0 and self._loop.time() >= self._not_before
+        return not self.busy and self._loop.time() >= self._not_before
 
     def start(self, meta: Meta, items: Callable[[], Iterable[object]]) -> None:
         """Fork a child that writes `items()`, which must be the data at `meta.index`."""
@@ -184,11 +191,26 @@ class SnapshotWriter:
         self._pid = 0
         self._is_full = os.waitstatus_to_exitcode(status) == EXIT_FULL
         if self._result == DONE:
-            self._finish("")
+            self._verify()
         elif self._result:
             self._finish(self._result.decode("utf-8", "replace"))
         else:
             self._finish(_describe_death(os.waitstatus_to_exitcode(status)))
+
+    def _verify(self) -> None:
+        self._verification = Verification(self._loop, self._disk, self._path, self._verified)
+        self._in_thread(self._verification.run)
+
+    def _in_thread(self, job: Callable[[], None]) -> None:
+        start_job(job, "pyraft-snapshot")
+
+    def _verified(self, error: StorageError | None) -> None:
+        self._verification = None
+        if error is None:
+            self._finish("")
+        else:
+            self._is_full = error.errno in FULL
+            self._finish(str(error))
 
     def _finish(self, error: str) -> None:
         waiters, self._waiters = self._waiters, []
@@ -216,18 +238,22 @@ class SnapshotWriter:
                 )
 
     def stop(self) -> None:
-        """Kill the child if it is still writing, and notify the waiters."""
+        """Abandon the snapshot in progress, and notify the waiters."""
         self._kill()
+        if self._verification is not None:
+            self._verification.cancel()
+            self._verification = None
+            self._discard()
         waiters, self._waiters = self._waiters, []
         fail_all(waiters, StorageError("the node stopped before the snapshot was written"))
 
     def _discard(self) -> None:
-        """Remove the partial file of a child that was killed, for example by the OOM killer.
+        """Remove a file that is damaged, or whose child was killed, as by the OOM killer.
 
         Each attempt uses a new name, so these files would eventually fill the disk.
         """
         with contextlib.suppress(OSError):
-            os.unlink(self._path + TEMPORARY)
+            self._disk.unlink(self._path + TEMPORARY)
 
 
 def _describe_death(status: int) -> str:
@@ -244,14 +270,14 @@ def fail_all(waiters: list[Waiter], error: RaftException) -> None:
 
 
 def copy_and_answer(disk: Disk, path: str, copy_to: str, future: Future) -> None:
-    """Copy a snapshot atomically to the path that the caller asked for."""
+    """Copy a snapshot to the path that the caller asked for. Only a verified copy gets there."""
     try:
-        fd = disk.open(path)
-        try:
-            offsets = range(0, disk.size(fd), MIB)
-            replace_file(disk, copy_to, (read_exactly(disk, fd, MIB, at) for at in offsets))
-        finally:
-            disk.close(fd)
+        with opened(disk, path) as fd:
+            pieces = (read_exactly(disk, fd, MIB, at) for at in range(0, disk.size(fd), MIB))
+            with replacing_file(disk, copy_to, pieces) as temporary:
+                verify_snapshot(temporary, disk)
+    except StorageError as error:
+        future.set(error)
     except OSError as error:
         future.set(StorageError(f"snapshot {path} cannot be copied to {copy_to}: {error.strerror}"))
     else:
@@ -269,7 +295,7 @@ def write_and_exit(
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         os.set_blocking(writer, True)
         try:
-            write_snapshot(path, meta, items(), check_abort=parent_watch())
+            write_temporary(path, meta, items(), check_abort=parent_watch())
         except RaftException as error:
             os.write(writer, str(error).encode("utf-8", "replace")[:RESULT_BYTES_MAX])
             if isinstance(error, StorageError) and error.errno in FULL:

@@ -15,6 +15,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import chain
 from typing import Final, TextIO
 
 from pyraft_fast._config.address import Address, parse_address
@@ -23,7 +24,7 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.sharding.backups import BackupParts
 from pyraft_fast._storage.inputs import unpacked
-from pyraft_fast._storage.snapshot import read_meta, verify_snapshot
+from pyraft_fast._storage.snapshot import read_meta, verify_snapshot, verify_stream
 from pyraft_fast._tools.data.archive_metrics import serve_metrics
 from pyraft_fast._tools.data.archiver import Archiver, locked
 from pyraft_fast._tools.data.connection_flags import (
@@ -134,9 +135,15 @@ def _from_any_node(
 
 
 def _print(pieces: Iterator[bytes]) -> None:
-    sys.stdout.buffer.write(next(pieces))
+    first = next(pieces)  # until it has arrived, another node can be asked
+
+    def printed() -> Iterator[bytes]:
+        for piece in chain([first], pieces):
+            sys.stdout.buffer.write(piece)
+            yield piece
+
     try:
-        sys.stdout.buffer.writelines(pieces)
+        verify_stream("on standard output", printed())
     except RaftException as error:  # a pipe cannot start again
         raise StorageError(f"the backup is incomplete: {error}") from None
     sys.stdout.buffer.flush()

@@ -68,7 +68,7 @@ def _run(function: Callable[[], Iterable[Any]], file: IO[bytes], parent: int) ->
 
     try:
         detach(file.fileno())
-        logging.disable()  # its files are closed now
+        logging.disable()  # its files and sockets lead nowhere
         threading.Thread(target=_watch, args=(parent,), daemon=True).start()
         try:
             for value in function():

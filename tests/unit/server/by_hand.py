@@ -20,7 +20,7 @@ from pyraft_fast._server.apply import applier as apply
 from pyraft_fast._server.shard import turn
 from pyraft_fast._server.snapshots import loader, snapshot
 from pyraft_fast._storage.disk import OS_DISK
-from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from pyraft_fast._storage.snapshot import Meta, write_temporary
 
 PIDS = itertools.count(1 << 30)  # for fake children; above any real pid
 
@@ -68,6 +68,11 @@ class Children:
                 children._born(writer)
 
         patch.setattr(snapshot.SnapshotWriter, "start", watched)
+        patch.setattr(
+            snapshot.SnapshotWriter,
+            "_in_thread",
+            lambda writer, job: writer._loop.run_in_executor(None, job),
+        )
         patch.setattr(snapshot, "fork", lambda: next(PIDS))
         patch.setattr(snapshot, "kill_and_reap", self._kill)
         patch.setattr(snapshot, "StallWatch", lambda *_: None)
@@ -113,7 +118,7 @@ class Children:
         elif fate < 0.2:
             child.end(b"no space left", 1 << 8)
         else:
-            write_snapshot(child.path, child.meta, child.items)
+            write_temporary(child.path, child.meta, child.items)
             child.end(snapshot.DONE, 0)
 
 

@@ -158,7 +158,10 @@ def test_recovery_keeps_the_old_files_and_ends_with_the_new_ones() -> None:
 
 def test_the_copy_of_a_snapshot_is_whole_and_stays() -> None:
     """It stands for all that `replace_file` writes: backups, marks and small files."""
-    data, path = bytes(range(256)) * (MIB // 200), f"{FOLDER}/copy"
+    source = StrictDisk()
+    items = [("k", 0, bytes(range(256)) * (MIB // 200), None)]
+    snapshot.write_snapshot(PATH, snapshot.Meta(1, 1, 1, 1, b"", {}, 1), items, source)
+    data, path = source.copy()[PATH], f"{FOLDER}/copy"
     files = {PATH: data, path: b"older"}
     for disk, is_done in power_cuts(lambda one: copy_and_answer(one, PATH, path, Future()), files):
         assert disk.copy()[path] in ([data] if is_done else [data, b"older"])
@@ -241,7 +244,12 @@ CAUGHT_BY = {
     "_storage.old_files:OldFiles.delete_all": [test_old_segments_go_oldest_first],
     "_storage.outcomes:OutcomeFiles.sync": [test_synced_outcomes_stay],
     "_storage.small_files:overwrite_small": [test_a_manifest_keeps_its_offset],
-    "_storage.snapshot:write_snapshot": [test_a_written_snapshot_is_whole_under_its_name_and_stays],
+    "_storage.snapshot:write_temporary": [
+        test_a_written_snapshot_is_whole_under_its_name_and_stays
+    ],
+    "_storage.snapshot:publish_snapshot": [
+        test_a_written_snapshot_is_whole_under_its_name_and_stays
+    ],
     "_storage.snapshot:_RecordWriter._add": [test_a_large_snapshot_is_synced_as_it_grows],
     "_storage.snapshot:PartialSnapshot.finish": [
         test_a_received_snapshot_is_whole_under_its_name_and_stays

@@ -230,7 +230,7 @@ def test_the_writing_process_gives_way(tmp_path: Path, monkeypatch: pytest.Monke
     def tell(*_: Any, **__: Any) -> None:
         raise StorageError(f"nice {os.nice(0)}, policy {os.sched_getscheduler(0)}")
 
-    monkeypatch.setattr(snapshot, "write_snapshot", tell)
+    monkeypatch.setattr(snapshot, "write_temporary", tell)
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
         wanted = f"nice {min(os.nice(0) + NICENESS, 19)}, policy {os.SCHED_BATCH}"
@@ -279,12 +279,12 @@ def test_a_writing_process_that_is_killed_leaves_nothing_behind(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """For example, it may run out of memory. Each attempt uses a different file name."""
-    write = snapshot.write_snapshot
+    write = snapshot.write_temporary
 
     def die(path: str, meta: Any, items: Any, check_abort: Any) -> None:
         write(path, meta, items, check_abort=lambda: os.kill(os.getpid(), signal.SIGKILL))
 
-    monkeypatch.setattr(snapshot, "write_snapshot", die)
+    monkeypatch.setattr(snapshot, "write_temporary", die)
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
         with pytest.raises(StorageError, match="ended with status -9"):

@@ -12,7 +12,7 @@ import pytest
 from pyraft_fast._server.clients import rdb_export
 from pyraft_fast._server.snapshots import snapshot
 from pyraft_fast._storage.names import TEMPORARY
-from pyraft_fast._storage.snapshot import read_items, write_snapshot
+from pyraft_fast._storage.snapshot import read_items, write_temporary
 from pyraft_fast.errors import StorageError
 from pyraft_fast.future import Future
 from tests.support.platform import LINUX_ONLY
@@ -30,9 +30,9 @@ def hang_children(patch: pytest.MonkeyPatch, folder: Path, count: int) -> None:
             (folder / f"hung-{hung}").touch()
             Path(path + TEMPORARY).touch()
             signal.pause()
-        write_snapshot(path, *arguments, **options)
+        write_temporary(path, *arguments, **options)
 
-    patch.setattr(snapshot, "write_snapshot", write)
+    patch.setattr(snapshot, "write_temporary", write)
     patch.setattr(snapshot, "STALL_SECONDS", 0.02)
 
 
@@ -78,9 +78,9 @@ def test_a_busy_child_is_left_alone(tmp_path, monkeypatch) -> None:
         until = time.monotonic() + 0.2
         while time.monotonic() < until:
             continue
-        write_snapshot(*arguments, **options)
+        write_temporary(*arguments, **options)
 
-    monkeypatch.setattr(snapshot, "write_snapshot", write)
+    monkeypatch.setattr(snapshot, "write_temporary", write)
     monkeypatch.setattr(snapshot, "STALL_SECONDS", 0.05)
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
