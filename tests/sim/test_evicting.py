@@ -34,10 +34,11 @@ def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.Monk
     chosen = []
     choose = Policy.choose
 
-    def count(self: Policy, *given: Any) -> list[str]:
-        keys = choose(self, *given)
-        chosen.extend(keys)
-        return keys
+    def count(self: Policy, *given: Any) -> dict[Any, list[str]]:
+        by_database = choose(self, *given)
+        for keys in by_database.values():
+            chosen.extend(keys)
+        return by_database
 
     monkeypatch.setattr(Policy, "choose", count)
     monkeypatch.setattr(Footprint, "used_bytes", lambda self: 980)

@@ -2,11 +2,13 @@
 
 The leader chooses the keys (`_server.memory.eviction`) and names them in the log, so every node
 evicts the same keys at the same index. Like Redis, it samples a few random keys for each eviction
-and takes the least recently or least frequently used.
+and takes the least recently or least frequently used. The keys of all databases compete, as if they
+were in one.
 """
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.notifications import events
@@ -56,16 +58,46 @@ class Policy(NamedTuple):
         return store.data if self.which == ALL else store.deadlines
 
     def choose(
-        self, store: Store, count: int, samples: int, uses: Uses | None, rng: Rng
-    ) -> list[str]:
-        """Choose up to `count` keys to evict, and at least one if there is a candidate."""
-        may_go = self.keys(store)
-        if self.how == "random":
-            return list(dict.fromkeys(sample(may_go, count, rng)))
-        found = sample(may_go, max(count * samples, SAMPLE_MIN), rng)
+        self, main: Store, count: int, samples: int, uses: Uses | None, rng: Random
+    ) -> dict[Store, list[str]]:
+        """Choose up to `count` keys to evict from all databases, and return them by database."""
+        sample_size = count if self.how == "random" else max(count * samples, SAMPLE_MIN)
+        sampled = self._sample(main, sample_size, rng)
+        stores: list[Store] = []
+        keys: list[str] = []
+        scores: list[int] = []
+        for store, candidates in sampled.items():
+            stores += [store] * len(candidates)
+            keys += candidates
+            scores += self._scores(store, candidates, uses)
+        ranking = list(range(len(keys)))
+        if len(sampled) > 1:
+            rng.shuffle(ranking)  # or the first database would lose every tie
+        ranking.sort(key=scores.__getitem__)
+        chosen: dict[Store, list[str]] = {}
+        for at in ranking[:count]:
+            chosen.setdefault(stores[at], []).append(keys[at])
+        return {store: list(dict.fromkeys(names)) for store, names in chosen.items()}
+
+    def _sample(self, main: Store, size: int, rng: Random) -> dict[Store, list[str]]:
+        """Draw `size` candidates. Each has the same chance, whichever database it is in."""
+        stores = [store for store in main.databases.selectable() if self.keys(store)]
+        if not stores:
+            return {}
+        total = sum(len(self.keys(store)) for store in stores)
+        sampled = {}
+        # Shares are rounded at random: one of 0.1 keys becomes one key in every tenth sample.
+        remainder = rng.randrange(total)
+        for store in stores:
+            share, remainder = divmod(size * len(self.keys(store)) + remainder, total)
+            if share:
+                sampled[store] = sample(self.keys(store), share, Rng(rng.getrandbits(63)))
+        return sampled
+
+    def _scores(self, store: Store, keys: list[str], uses: Uses | None) -> list[int]:
+        """A score for each of these keys of `store`. The lowest is evicted first."""
         if self.how == "ttl":
-            deadlines, left_ms = store.deadlines, store.left_ms
-            found.sort(key=lambda key: left_ms(deadlines[key]))
-        elif uses is not None:
-            found.sort(key=uses.worth)
-        return list(dict.fromkeys(found[:count]))
+            return [store.left_ms(store.deadlines[key]) for key in keys]
+        if self.how == "random" or uses is None:
+            return [0] * len(keys)
+        return list(map(uses.worth, keys))

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import accumulate
+from random import Random
 from typing import Final
 
 from pyraft_fast._commands.data.eviction import EVICT, Policy
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import MIB
-from pyraft_fast._native._memory import Rng, Uses
+from pyraft_fast._native._memory import Uses
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import CommandError
@@ -40,7 +41,7 @@ class Evictor:
     def __init__(self, store: Store, proposer: Proposer, seed: int) -> None:
         self._store = store
         self._proposer = proposer
-        self._rng = Rng(seed)
+        self._rng = Random(seed)
         self.under_way = 0  # keys in commands that have not been answered yet
         self.finds_none = False  # the policy has no candidates
 
@@ -52,20 +53,17 @@ class Evictor:
 
         Returns whether the caller should continue right away.
         """
-        stores = [store for store in self._store.databases.selectable() if policy.keys(store)]
-        total = sum(len(policy.keys(store)) for store in stores)
+        total = sum(len(policy.keys(store)) for store in self._store.databases.selectable())
         self.finds_none = not total
         wanted = min(total, int(share * total) + 1) - self.under_way
         if wanted <= 0:
             return False
         count, named = min(KEYS_MAX, wanted), 0
         removal = Removal(lambda: self._ended(named, then))
-        for store in stores:
-            part = -(-count * len(policy.keys(store)) // total)
-            keys = _bounded(policy.choose(store, part, samples, uses, self._rng))
+        for store, chosen in policy.choose(self._store, count, samples, uses, self._rng).items():
+            keys = _bounded(chosen)
             try:
-                if keys:
-                    self._proposer.write(removal, [EVICT, policy.which, *keys], offset_of(store))
+                self._proposer.write(removal, [EVICT, policy.which, *keys], offset_of(store))
                 named += len(keys)
             except CommandError:  # a key that cannot be logged; the next round picks others
                 continue

@@ -42,15 +42,54 @@ def used(uses: Uses, hot: range, rounds: int, seed: int) -> None:
 @pytest.mark.parametrize("seed", range(3))
 def test_hot_keys_stay(name: str, seed: int) -> None:
     hot = range(KEYS // 10)
-    store, policy, rng = store_of(KEYS), Policy.of(name), Rng(seed)
+    store, policy, rng = store_of(KEYS), Policy.of(name), random.Random(seed)
     uses = Uses(policy.how == "lfu", 1, seed)
     uses.fit(KEYS)
     used(uses, hot, 50, seed)
     while len(store.data) > KEYS // 2:  # evict half of the keys; a tenth of all are hot
-        for key in policy.choose(store, 20, 5, uses, rng):
+        for key in policy.choose(store, 20, 5, uses, rng)[store]:
             del store.data[key]
     left = sum(f"k{at}" in store.data for at in hot)
     assert left > 0.85 * len(hot), left
+
+
+def add_keys(store: Store, prefix: str, count: int, deadline_ms: int) -> None:
+    for at in range(count):
+        store.data[f"{prefix}{at}"] = "v"
+        store.set_deadline(f"{prefix}{at}", deadline_ms)
+
+
+def evict(main: Store, name: str, uses: Uses, rounds: int) -> None:
+    rng = random.Random(1)
+    for _ in range(rounds):
+        for store, keys in Policy.of(name).choose(main, 4, 5, uses, rng).items():
+            for key in keys:
+                store.delete(key)
+
+
+@pytest.mark.parametrize("name", [name for name in POLICIES if name[-3:] in ("lru", "lfu", "ttl")])
+@pytest.mark.parametrize("small", [0, 1])
+def test_a_small_database_keeps_its_better_keys(name: str, small: int) -> None:
+    main, uses = Store(), Uses(name.endswith("lfu"), 1, 1)
+    sessions, pages = main.databases.enter(small), main.databases.enter(1 - small)
+    add_keys(sessions, "session", 100, 9_000_000)
+    add_keys(pages, "page", KEYS, 8_000_000)
+    main.begin(5_000_000)
+    for key in sessions.data:
+        uses.used(key)
+    evict(main, name, uses, KEYS // 8)
+    assert len(sessions.data) == 100
+    assert len(pages.data) < 0.55 * KEYS
+
+
+@pytest.mark.parametrize("name", [name for name in POLICIES if name != "noeviction"])
+@pytest.mark.parametrize("small", [0, 1])
+def test_databases_with_equal_keys_lose_equal_shares(name: str, small: int) -> None:
+    main = Store()
+    add_keys(main.databases.enter(small), "session", 100, 9_000_000)
+    add_keys(main.databases.enter(1 - small), "page", KEYS, 9_000_000)
+    evict(main, name, Uses(name.endswith("lfu"), 1, 1), KEYS // 8)
+    assert 35 < len(main.databases.enter(small).data) < 70
 
 
 def test_a_frequently_used_key_outranks_a_more_recent_one() -> None:
@@ -77,7 +116,7 @@ def test_keys_that_expire_soon_are_evicted_first() -> None:
     store = store_of(100)
     for at in range(50):
         store.set_deadline(f"k{at}", 1_000_000 + at)
-    chosen = Policy.of("volatile-ttl").choose(store, 5, 64, None, Rng(3))
+    chosen = Policy.of("volatile-ttl").choose(store, 5, 64, None, random.Random(3))[store]
     assert set(chosen) == {f"k{at}" for at in range(len(chosen))}
 
 
@@ -85,9 +124,9 @@ def test_keys_that_expire_soon_are_evicted_first() -> None:
 def test_keys_without_a_deadline_stay(name: str) -> None:
     store = store_of(100)
     policy = Policy.of(name)
-    assert policy.choose(store, 10, 5, Uses(False, 1, 1), Rng(1)) == []
+    assert policy.choose(store, 10, 5, Uses(False, 1, 1), random.Random(1)) == {}
     store.set_deadline("k7", 5)
-    assert policy.choose(store, 10, 5, Uses(False, 1, 1), Rng(1)) == ["k7"]
+    assert policy.choose(store, 10, 5, Uses(False, 1, 1), random.Random(1)) == {store: ["k7"]}
 
 
 def test_samples_are_of_all_keys_also_between_gaps() -> None:
