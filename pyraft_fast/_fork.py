@@ -109,7 +109,7 @@ def _attempt(probe: Callable[[], None], patience_seconds: float) -> int | None:
         if pid == 0:
             return 0
         if _hangs(pid, ready_reader, patience_seconds):
-            kill_and_reap(pid)
+            _kill_and_reap(pid)
             return None
         os.write(go_writer, b".")
         return pid
@@ -182,7 +182,7 @@ class SleepMeter:
         return int(user_ticks) + int(system_ticks)
 
 
-def kill_and_reap(pid: int) -> None:
+def _kill_and_reap(pid: int) -> None:
     """End a child, and wait until it is gone."""
     with contextlib.suppress(ProcessLookupError, ChildProcessError):  # the program may reap it
         os.kill(pid, signal.SIGKILL)

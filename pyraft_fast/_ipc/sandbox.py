@@ -8,10 +8,11 @@ import os
 import signal
 import socket
 from collections.abc import Callable, Sequence
+from functools import partial
 from multiprocessing.connection import Connection
 from typing import Final, NoReturn
 
-from pyraft_fast._fork import fork_for_program
+from pyraft_fast._forked_child import ForkedChild
 from pyraft_fast._ipc.spawn import describe_exit
 
 ORPHAN_SECONDS: Final = 1.0  # beyond its limit, after which a call ends its child
@@ -28,19 +29,15 @@ class Sandbox:
         seconds_max: float,
     ) -> None:  # fmt: skip
         ours, theirs = (Connection(end.detach()) for end in socket.socketpair())
-        with theirs:
-            for end in (ours, theirs):
-                os.set_blocking(end.fileno(), True)  # whatever the program's default timeout is
-            self._pid = fork_for_program()
-            if not self._pid:
-                ours.close()
-                _serve(theirs, lambda place: function(calls[place]), seconds_max)
-        self._connection = ours
+        for end in (ours, theirs):
+            os.set_blocking(end.fileno(), True)  # whatever the program's default timeout is
+        serve = partial(_serve, lambda place: function(calls[place]), seconds_max)
+        self._child = ForkedChild(serve, (ours, theirs), runs_program=True)
 
     def start(self, place: int) -> None:
         """Have the child run `calls[place]`."""
         with contextlib.suppress(OSError):  # `poll` reports that it has died
-            self._connection.send_bytes(b"%d" % place)
+            self._child.channel.send_bytes(b"%d" % place)
 
     def poll(self, seconds: float) -> bytes | None:
         """The result of that call, or None if it takes more than `seconds` longer.
@@ -48,7 +45,7 @@ class Sandbox:
         Raises TimeoutError if it has exceeded `seconds_max`, and ChildProcessError if it has died.
         """
         try:
-            return self._connection.recv_bytes() if self._connection.poll(seconds) else None
+            return self._child.channel.recv_bytes() if self._child.channel.poll(seconds) else None
         except (EOFError, OSError):
             ending = self.close()
         if ending == describe_exit(-signal.SIGALRM):
@@ -57,24 +54,17 @@ class Sandbox:
 
     def close(self) -> str:
         """End the child, and say how it has ended."""
-        self._connection.close()
-        pid, self._pid = self._pid, 0
-        with contextlib.suppress(ChildProcessError, ProcessLookupError):  # the program reaps it
-            if pid:
-                os.kill(pid, signal.SIGKILL)
-                return describe_exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
-        return "unknown status"
+        self._child.close()
+        code = self._child.exit_code
+        return "unknown status" if code is None else describe_exit(code)
 
 
-def _serve(connection: Connection, run: Callable[[int], bytes], seconds_max: float) -> NoReturn:
-    try:
-        gc.freeze()  # a collection would copy every page that it marks
-        gc.enable()
-        signal.set_wakeup_fd(-1)
-        signal.signal(signal.SIGALRM, signal.SIG_DFL)  # works even if a call keeps the GIL
-        while True:
-            place = int(connection.recv_bytes())
-            signal.setitimer(signal.ITIMER_REAL, seconds_max + ORPHAN_SECONDS)
-            connection.send_bytes(run(place))
-    finally:
-        os._exit(0)
+def _serve(run: Callable[[int], bytes], seconds_max: float, connection: Connection) -> NoReturn:
+    gc.freeze()  # a collection would copy every page that it marks
+    gc.enable()
+    signal.set_wakeup_fd(-1)
+    signal.signal(signal.SIGALRM, signal.SIG_DFL)  # works even if a call keeps the GIL
+    while True:
+        place = int(connection.recv_bytes())
+        signal.setitimer(signal.ITIMER_REAL, seconds_max + ORPHAN_SECONDS)
+        connection.send_bytes(run(place))

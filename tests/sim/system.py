@@ -251,6 +251,11 @@ class SimSnapshotWriter(SnapshotWriter):
     def __init__(self, process: Process, *given: Any) -> None:
         super().__init__(*given)
         self._process = process
+        self._is_writing = False
+
+    @property
+    def busy(self) -> bool:
+        return self._is_writing or super().busy
 
     def start(self, meta: Any, items: Callable[[], Any]) -> None:
         if self.busy:
@@ -259,13 +264,14 @@ class SimSnapshotWriter(SnapshotWriter):
         self._began = self._loop.time()
         seconds = _wall_ms(process) // 1000
         path = self.target or snapshot_path(self._folder, self._nid, seconds, meta.index)
-        self._pid, self._meta, self._path = 1, meta, path
+        self._is_writing = True
+        self._meta, self._path = meta, path
         try:
             frozen = copy.deepcopy(list(items()))  # later commands change hashes in place
         except RaftException as error:
             if not self.target:  # only the discarded data of a repair may fail to encode
                 raise
-            self._pid = 0
+            self._is_writing = False
             self._finish(str(error))
             return
         seconds_max = process.machine.simulation.shape.snapshot_seconds
@@ -277,10 +283,10 @@ class SimSnapshotWriter(SnapshotWriter):
         try:
             write_temporary(self._path, meta, items, disk=self._process.machine.disk)
         except RaftException as error:
-            self._pid = 0
+            self._is_writing = False
             self._finish(str(error))
         else:
-            self._pid = 0
+            self._is_writing = False
             self._process.machine.disk.write_stray_line(self._path + TEMPORARY)
             self._verify()
 
@@ -288,7 +294,7 @@ class SimSnapshotWriter(SnapshotWriter):
         SimThread(self._process, job).start()
 
     def stop(self) -> None:
-        self._pid = 0
+        self._is_writing = False
         super().stop()
 
 

@@ -8,18 +8,18 @@ missing and the client reports an error. No stream of writes follows, so replica
 
 from __future__ import annotations
 
-import contextlib
 import os
 import secrets
-import signal
 import threading
-from typing import Any, BinaryIO, Final, NoReturn
+from functools import partial
+from typing import Any, BinaryIO, Final
 
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Reply, Words, option
-from pyraft_fast._fork import detach, fork
+from pyraft_fast._fork import detach
+from pyraft_fast._forked_child import ForkedChild, open_pipe
 from pyraft_fast._limits import BACKUPS_MAX, KIB
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._rdb.files import RdbLibrary, write_file
@@ -69,7 +69,7 @@ class Export(ParkedReply):
         self.otherwise = NO_REPLY
         self._connection = connection
         self._loop = connection.front.loop
-        self._pipe = self._pid = 0
+        self._child: ForkedChild[BinaryIO] | None = None
         self._watch: StallWatch | None = None
         read = Call(["raft.clock"], 0, Future())
         read.read_mode = connection.front.read_queue.strict
@@ -83,80 +83,65 @@ class Export(ParkedReply):
         if error is not None or self.done():
             self.set(error)
             return
+        write = partial(_write, front.host.store, front.host.settings.export_format)
         try:
-            self._pipe, writer = os.pipe()
-            with open(writer, "wb", PIECE_BYTES) as file, front.host.data_lock:
-                self._pid = fork()
-                if not self._pid:
-                    _write_and_exit(front.host.store, front.host.settings.export_format, file)
+            with front.host.data_lock:
+                self._child = ForkedChild(write, open_pipe(PIECE_BYTES))
         except OSError as failure:
             self.leave(TryAgain(f"cannot start the transfer: {failure.strerror}"))
         else:
-            self._loop.add_reader(self._pipe, self._forward)
-            self._watch = StallWatch(self._loop, self._pid, STALL_SECONDS, self._give_up)
+            pipe = self._child.channel.fileno()
+            self._loop.add_reader(pipe, self._forward, pipe)
+            self._watch = StallWatch(self._loop, self._child.pid, STALL_SECONDS, self._give_up)
 
     def _give_up(self) -> None:
         logger.warning("an RDB transfer was ended because its process hung; request it again")
         self.leave(NO_REPLY)
 
-    def _forward(self) -> None:
+    def _forward(self, pipe: int) -> None:
         if self._watch is not None:
             self._watch.note_progress()
-        piece = os.read(self._pipe, PIECE_BYTES)
+        piece = os.read(pipe, PIECE_BYTES)
         self._connection.emit({"bypass": piece})
         if not piece:
             self.leave(NO_REPLY)
         elif self._connection.crowded() and not self.done():
-            self._loop.remove_reader(self._pipe)
-            self._resume(self._loop.time() + IDLE_SECONDS)
+            self._loop.remove_reader(pipe)
+            self._resume(pipe, self._loop.time() + IDLE_SECONDS)
 
-    def _resume(self, deadline: float) -> None:
+    def _resume(self, pipe: int, deadline: float) -> None:
         if self.done():
             return
         if not self._connection.writing_paused:
-            self._loop.add_reader(self._pipe, self._forward)
+            self._loop.add_reader(pipe, self._forward, pipe)
         elif self._loop.time() < deadline:
-            self._loop.call_later(POLL_SECONDS, self._resume, deadline)
+            self._loop.call_later(POLL_SECONDS, self._resume, pipe, deadline)
         else:
             self._connection.cut()
 
     def leave(self, answer: object) -> None:
         """End the transfer, whether or not it is complete, and close the connection."""
-        if not self.set(NO_REPLY if self._pid else answer):
+        if not self.set(answer if self._child is None else NO_REPLY):
             return
         if self._watch is not None:
             self._watch.cancel()
-        if self._pipe:
-            self._loop.remove_reader(self._pipe)
-            os.close(self._pipe)
-        if self._pid:
-            threading.Thread(target=_reap, args=[self._pid], daemon=True).start()
+        if self._child is not None:
+            self._loop.remove_reader(self._child.channel.fileno())
+            # A large process takes a while to end.
+            threading.Thread(target=self._child.close, daemon=True).start()
         self._connection.close()
 
 
-def _reap(pid: int) -> None:
-    with contextlib.suppress(OSError):  # the user's program may reap children itself
-        if not os.waitpid(pid, os.WNOHANG)[0]:
-            os.kill(pid, signal.SIGKILL)
-            os.waitpid(pid, 0)
-
-
-def _write_and_exit(store: Store, form: str, file: BinaryIO) -> NoReturn:
+def _write(store: Store, form: str, file: BinaryIO) -> int:
     """The child. If the node dies, the next write fails and ends it."""
-    try:
-        detach(file.fileno())
-        marker = secrets.token_hex(20).encode()
-        entries = rdb_entries(store.dump_items(), store.shift_ms)
-        supported = (
-            entry for entry in entries if isinstance(entry, RdbLibrary) or not entry.trouble
-        )
-        file.write(b"$EOF:%s\r\n" % marker)
-        # Only the deadlines of fields have no format that both Redis and Valkey read.
-        must_choose = any(
-            database.fields.deadlines_ms() for database in store.databases.selectable()
-        )
-        file.writelines(write_file(supported, must_choose and form == "valkey"))
-        file.write(marker)
-        file.flush()
-    finally:
-        os._exit(0)
+    detach(file.fileno())
+    marker = secrets.token_hex(20).encode()
+    entries = rdb_entries(store.dump_items(), store.shift_ms)
+    supported = (entry for entry in entries if isinstance(entry, RdbLibrary) or not entry.trouble)
+    file.write(b"$EOF:%s\r\n" % marker)
+    # Only the deadlines of fields have no format that both Redis and Valkey read.
+    must_choose = any(database.fields.deadlines_ms() for database in store.databases.selectable())
+    file.writelines(write_file(supported, must_choose and form == "valkey"))
+    file.write(marker)
+    file.flush()
+    return 0

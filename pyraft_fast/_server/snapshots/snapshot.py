@@ -23,9 +23,11 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterable
-from typing import Any, Final, NoReturn
+from functools import partial
+from typing import Any, BinaryIO, Final
 
-from pyraft_fast._fork import detach, fork, kill_and_reap
+from pyraft_fast._fork import detach
+from pyraft_fast._forked_child import ForkedChild, open_pipe
 from pyraft_fast._ipc.os_threads import start_job
 from pyraft_fast._limits import MIB
 from pyraft_fast._loggers import get_logger
@@ -66,8 +68,7 @@ class SnapshotWriter:
         self._nid = nid
         self._taken, self._disk = taken, disk
         self.target = ""  # where to write, if not among the node's snapshots
-        self._pid = 0
-        self._pipe = -1
+        self._child: ForkedChild[BinaryIO] | None = None
         self._verification: Verification | None = None
         self._meta: Meta | None = None
         self._path = ""
@@ -89,7 +90,7 @@ class SnapshotWriter:
     @property
     def busy(self) -> bool:
         """Whether a snapshot is being written or verified."""
-        return self._pid != 0 or self._verification is not None
+        return self._child is not None or self._verification is not None
 
     @property
     def may_start(self) -> bool:
@@ -103,30 +104,22 @@ class SnapshotWriter:
         self._began = self._loop.time()
         self._is_full = False
         path = self.target or snapshot_path(self._folder, self._nid, int(time.time()), meta.index)
-        try:
-            reader, writer = os.pipe()
-        except OSError as error:
-            self._finish(f"cannot make a pipe: {error.strerror}")
-            return
-        os.set_blocking(reader, False)
-        os.set_blocking(writer, False)
         before_ns = time.perf_counter_ns()
         try:
-            pid = fork()
+            child = ForkedChild(partial(_write, path, meta, items), open_pipe())
         except OSError as error:
-            os.close(reader)
-            os.close(writer)
             self._finish(f"cannot fork: {error.strerror}")
             return
-        if pid == 0:
-            write_and_exit(writer, path, meta, items)
         self.forks += 1
         self.last_fork_us = (time.perf_counter_ns() - before_ns) // 1000
-        os.close(writer)
-        self._pid, self._pipe, self._meta, self._path = pid, reader, meta, path
+        self._child = child
+        self._meta = meta
+        self._path = path
         self._result = b""
-        self._loop.add_reader(reader, self._readable)
-        self._watch = StallWatch(self._loop, pid, STALL_SECONDS * 2**self._stalls, self._stalled)
+        os.set_blocking(child.channel.fileno(), False)
+        self._loop.add_reader(child.channel.fileno(), self._readable, child)
+        stall_seconds = STALL_SECONDS * 2**self._stalls
+        self._watch = StallWatch(self._loop, child.pid, stall_seconds, self._stalled)
 
     def measure(self, path: str) -> None:
         """Record the size of the newest snapshot, which is at `path`."""
@@ -137,9 +130,9 @@ class SnapshotWriter:
         """Resolve each future with the path once the snapshot that is starting is done."""
         self._waiters += waiters
 
-    def _readable(self) -> None:
+    def _readable(self, child: ForkedChild[BinaryIO]) -> None:
         try:
-            data = os.read(self._pipe, RESULT_BYTES_MAX)
+            data = os.read(child.channel.fileno(), RESULT_BYTES_MAX)
         except BlockingIOError:
             return
         except OSError:
@@ -154,10 +147,8 @@ class SnapshotWriter:
         if self._watch is not None:
             self._watch.cancel()
             self._watch = None
-        if self._pipe >= 0:
-            self._loop.remove_reader(self._pipe)
-            os.close(self._pipe)
-            self._pipe = -1
+        if self._child is not None:
+            self._loop.remove_reader(self._child.channel.fileno())
 
     def _stalled(self) -> None:
         self._kill()
@@ -172,30 +163,28 @@ class SnapshotWriter:
 
     def _kill(self) -> None:
         self._stop_listening()
-        if self._pid:
-            kill_and_reap(self._pid)
-            self._pid = 0
+        if self._child is not None:
+            self._child.close()
+            self._child = None
             self._discard()
 
     def _reap(self) -> None:
         """Collect the child, which has closed its pipe and is about to exit."""
-        if not self._pid:  # stopped meanwhile
+        child = self._child
+        if child is None:  # stopped meanwhile
             return
-        try:
-            pid, status = os.waitpid(self._pid, os.WNOHANG)
-        except ChildProcessError:  # the user's program reaps children itself
-            pid, status = self._pid, 0
-        if pid == 0:
+        if child.is_running():
             self._loop.call_later(REAP_SECONDS, self._reap)
             return
-        self._pid = 0
-        self._is_full = os.waitstatus_to_exitcode(status) == EXIT_FULL
+        child.close()
+        self._child = None
+        self._is_full = child.exit_code == EXIT_FULL
         if self._result == DONE:
             self._verify()
         elif self._result:
             self._finish(self._result.decode("utf-8", "replace"))
         else:
-            self._finish(_describe_death(os.waitstatus_to_exitcode(status)))
+            self._finish(_describe_death(child.exit_code))
 
     def _verify(self) -> None:
         self._verification = Verification(self._loop, self._disk, self._path, self._verified)
@@ -256,7 +245,9 @@ class SnapshotWriter:
             self._disk.unlink(self._path + TEMPORARY)
 
 
-def _describe_death(status: int) -> str:
+def _describe_death(status: int | None) -> str:
+    if status is None:
+        return "the writing process ended early"
     text = f"the writing process ended with status {status}"
     if status == -signal.SIGKILL:
         return f"{text}; if memory ran out, give the node more, or lower its --maxmemory"
@@ -284,30 +275,26 @@ def copy_and_answer(disk: Disk, path: str, copy_to: str, future: Future) -> None
         future.set(copy_to)
 
 
-def write_and_exit(
-    writer: int, path: str, meta: Meta, items: Callable[[], Iterable[Any]]
-) -> NoReturn:
-    """The child: write the snapshot, report through the pipe, leave without cleaning up."""
+def _write(path: str, meta: Meta, items: Callable[[], Iterable[Any]], pipe: BinaryIO) -> int:
+    """The child: write the snapshot, report through the pipe, and return the exit status."""
+    detach(pipe.fileno())
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
     status = 1
     try:
-        detach(writer)
-        signal.signal(signal.SIGINT, signal.SIG_IGN)
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        os.set_blocking(writer, True)
-        try:
-            write_temporary(path, meta, items(), check_abort=parent_watch())
-        except RaftException as error:
-            os.write(writer, str(error).encode("utf-8", "replace")[:RESULT_BYTES_MAX])
-            if isinstance(error, StorageError) and error.errno in FULL:
-                status = EXIT_FULL
-        except Exception as error:
-            text = f"{type(error).__name__}: {error}"
-            os.write(writer, text.encode("utf-8", "replace")[:RESULT_BYTES_MAX])
-        else:
-            os.write(writer, DONE)
-            status = 0
-    finally:
-        os._exit(status)
+        write_temporary(path, meta, items(), check_abort=parent_watch())
+    except RaftException as error:
+        report = str(error).encode("utf-8", "replace")
+        if isinstance(error, StorageError) and error.errno in FULL:
+            status = EXIT_FULL
+    except Exception as error:
+        report = f"{type(error).__name__}: {error}".encode("utf-8", "replace")
+    else:
+        report = DONE
+        status = 0
+    pipe.write(report[:RESULT_BYTES_MAX])
+    pipe.flush()
+    return status
 
 
 def parent_watch() -> Callable[[], None]:

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast import _forked_child
 from pyraft_fast._server.apply import applier as apply
 from pyraft_fast._server.shard import turn
 from pyraft_fast._server.snapshots import loader, snapshot
@@ -73,11 +74,10 @@ class Children:
             "_in_thread",
             lambda writer, job: writer._loop.run_in_executor(None, job),
         )
-        patch.setattr(snapshot, "fork", lambda: next(PIDS))
-        patch.setattr(snapshot, "kill_and_reap", self._kill)
+        patch.setattr(_forked_child, "fork", lambda: next(PIDS))
         patch.setattr(snapshot, "StallWatch", lambda *_: None)
-        replaced = {"pipe": self._make_pipe, "waitpid": self._waitpid}
-        patch.setattr(snapshot, "os", SimpleNamespace(**{**vars(os), **replaced}))
+        replaced = {"pipe": self._make_pipe, "waitpid": self._waitpid, "kill": self._kill}
+        patch.setattr(_forked_child, "os", SimpleNamespace(**{**vars(os), **replaced}))
         for sync in ("fdatasync", "fsync_dir"):  # these tests have no power cuts
             patch.setattr(type(OS_DISK), sync, lambda *_: None)
 
@@ -88,19 +88,21 @@ class Children:
 
     def _born(self, writer: snapshot.SnapshotWriter) -> None:
         assert self._seen is not None
-        child = Child(writer._pid, self._pipe, self._seen[0], writer._path, self._seen[1])
+        child = Child(writer._child.pid, self._pipe, self._seen[0], writer._path, self._seen[1])
         self.alive.append(child)
         self._all[child.pid] = child
 
-    def _kill(self, pid: int) -> None:
+    def _kill(self, pid: int, _: int) -> None:
         child = self._all[pid]
         if child in self.alive:
             child.end(b"", signal.SIGKILL)
             self.alive.remove(child)
 
-    def _waitpid(self, pid: int, _: int) -> tuple[int, int]:
+    def _waitpid(self, pid: int, options: int) -> tuple[int, int]:
         child = self._all[pid]
-        assert child.writer < 0, "nobody waits for a child that still writes"
+        if child.writer >= 0:
+            assert options == os.WNOHANG, "nobody waits for a child that still writes"
+            return 0, 0
         if child.is_slow_to_end:
             child.is_slow_to_end = False
             return 0, 0
