@@ -10,6 +10,7 @@ import pytest
 import redis
 
 from pyraft_fast import Node
+from pyraft_fast._commands.state.agreement import LEVEL
 from tests.e2e.cluster import connect, eventually, free_port
 from tests.e2e.command_line import command
 from tests.e2e.http_client import ask
@@ -59,4 +60,4 @@ def test_data_go_from_redis_to_a_node_and_through_a_backup(
 def test_versions_names_the_level_of_a_cluster(node: Node) -> None:
     status, said = command("versions", node.addr)
     assert status == 0
-    assert "level 7" in said
+    assert f"cluster: level {LEVEL}\n" in said
