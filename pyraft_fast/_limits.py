@@ -17,8 +17,9 @@ GLOB_STEPS_MAX: Final = 128 * MIB  # matching steps of a pattern, beyond a linea
 NESTING_MAX: Final = 32  # lists and dicts inside one value, or replies inside replies
 
 # Scripts
-SCRIPT_STEPS_MAX: Final = 100_000_000  # interpreter steps, about one second
+SCRIPT_STEPS_MAX: Final = 100_000_000  # about one second; the data add more, see `lua.budget`
 SCRIPT_MEMORY_BYTES_MAX: Final = 256 * MIB
+SCRIPT_GROWN_MEMORY_BYTES_MAX: Final = 4096 * MIB  # however large the data are
 SCRIPT_TEXT_BYTES_MAX: Final = 64 * MIB  # the result of string.rep
 SCRIPTS_BYTES_MAX: Final = 16 * MIB  # all scripts cached for EVALSHA
 LIBRARIES_BYTES_MAX: Final = 4 * MIB  # all function libraries together

@@ -72,6 +72,7 @@ cdef class LuaState:
     cdef lua_State* lua
     cdef Bounds bounds
     cdef long long steps_max
+    cdef size_t memory_bytes_max
     cdef bytes too_long
     cdef dict functions  # by id; keeps the Python functions alive that Lua calls
     cdef object raised  # an exception from one of them
@@ -90,6 +91,7 @@ cdef class LuaState:
         self.bounds.is_metered = is_metered
         self.too_long = too_long
         self.steps_max = steps_max
+        self.memory_bytes_max = memory_bytes_max
         self.functions = {}
         self.protocol = 2
         self.bounds.reply_left = REPLY_STEPS_MAX
@@ -141,6 +143,7 @@ cdef class LuaState:
         restore_heap(&self.bounds.heap, image)
         self.bounds.used = self.bounds.heap.head.used
         self.bounds.steps_left = self.steps_max
+        self.bounds.most = self.memory_bytes_max
         self.bounds.meters_comparisons = True  # for a library, which is loaded without `begin`
 
     def clear(self):
@@ -154,7 +157,15 @@ cdef class LuaState:
         self.protocol = 2
         self.bounds.heap.is_running = True
 
-    def run(self, bytes image not None, journal, words, Py_ssize_t key_count, name, /):
+    def extend(self, long long steps, size_t memory_bytes_max, /):
+        """Give the running script more steps, and another limit for its memory."""
+        self.bounds.steps_left += steps
+        self.bounds.next_breath += steps
+        self.bounds.most = memory_bytes_max
+
+    def run(
+        self, bytes image not None, journal, words, Py_ssize_t key_count, name, long long steps, /
+    ):
         """Restore an image, and call its entry (`set_script`) with keys, arguments and `name`.
 
         `words` is a command such as EVAL. The result is like that of a `LuaFunction`.
@@ -173,10 +184,11 @@ cdef class LuaState:
             push_words(lua, words, FIRST_KEY, FIRST_KEY + key_count)
             push_words(lua, words, FIRST_KEY + key_count, len(words))
             push(lua, name, PLAIN)
-            count_from_zero(lua)
+            count_down_from(lua, steps)
             status = self.call(3, 1, 1)
             return status == 0, read(lua, -1, 0)
         finally:
+            self.journal = None
             clear_heap(&self.bounds.heap)
             uselocale(before)
 
@@ -273,16 +285,15 @@ cdef int set_script(lua_State* lua) noexcept:
 
 cdef int call_bounded(lua_State* lua) noexcept:
     """`bounded(handler, work)`: `xpcall` with the step limit. It returns the result first."""
-    count_from_zero(lua)
+    count_down_from(lua, (<LuaState> bounds_of(lua).state).steps_max)
     cdef int status = lua_pcall(lua, 0, 1, 1)
     lua_sethook(lua, NULL, 0, 0)
     lua_pushboolean(lua, status == 0)
     return 2
 
 
-cdef void count_from_zero(lua_State* lua) noexcept:
+cdef void count_down_from(lua_State* lua, long long steps) noexcept:
     cdef Bounds* bounds = bounds_of(lua)
-    cdef long long steps = (<LuaState> bounds.state).steps_max
     bounds.steps_left = steps
     bounds.next_breath = steps - BREATH_STEPS
     if bounds.is_metered:

@@ -22,6 +22,7 @@ cdef extern from "platform.h" nogil:
 cdef enum:
     SMALL_BYTES_MAX = 1024  # the largest object, a closure with 60 upvalues, has 520
     HEAP_BYTES_KEPT = 4194304  # between runs
+    SPARE_BYTES_MAX = 268435456
     SKIPPED_WORDS_MIN = 8  # a shorter gap between two extents is quicker to copy than to skip
 
 
@@ -55,7 +56,8 @@ cdef struct Heap:
 cdef int open_heap(Heap* heap) except -1:
     cdef size_t slot
     cdef void* found
-    for slot in range(64, 32768):  # from 256 GiB on, far from where the kernel puts other mappings
+    # From 256 GiB on, far from where the kernel puts other mappings. Each has 8 GiB to grow in.
+    for slot in range(64, 32768, 2):
         found = mmap(
             <void*> (slot << 32), HEAP_BYTES_KEPT, PROT_READ | PROT_WRITE,
             MAP_PRIVATE | MAP_ANONYMOUS, -1, 0,
@@ -102,6 +104,10 @@ cdef inline LargeBlock* unlink_block(LargeBlock* block) noexcept nogil:
     return block
 
 
+cdef inline size_t with_spare(size_t size) noexcept nogil:
+    return size + min(size, <size_t> SPARE_BYTES_MAX)
+
+
 cdef inline void* take_block(Heap* heap, size_t size, size_t top_max) noexcept nogil:
     cdef HeapHead* head = heap.head
     cdef LargeBlock* large
@@ -119,7 +125,7 @@ cdef inline void* take_block(Heap* heap, size_t size, size_t top_max) noexcept n
         return link_block(large)
     if head.top + size > top_max:
         return NULL
-    if head.top + size > heap.size and not resize_heap(heap, 2 * (head.top + size)):
+    if head.top + size > heap.size and not resize_heap(heap, with_spare(head.top + size)):
         return NULL
     head.top += size
     return <char*> head + head.top - size
@@ -142,6 +148,7 @@ cdef void* allocate_in_heap(
     cdef Bounds* bounds = <Bounds*> context
     cdef bint may_refuse = bounds.strict and size > old_size
     cdef void* block = NULL
+    cdef size_t top_max
     if may_refuse and bounds.used + (size - old_size) > bounds.most:
         return NULL
     if size > SMALL_BYTES_MAX and is_from_malloc(&bounds.heap, old):
@@ -149,7 +156,8 @@ cdef void* allocate_in_heap(
         old = NULL
     elif size:
         # A free block serves only its own size, so the heap needs a limit of its own.
-        block = take_block(&bounds.heap, size, 2 * bounds.most if may_refuse else <size_t> -1)
+        top_max = with_spare(bounds.most) if may_refuse else <size_t> -1
+        block = take_block(&bounds.heap, size, top_max)
     if size and block == NULL:
         return NULL
     if old != NULL:

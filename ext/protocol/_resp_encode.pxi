@@ -481,9 +481,18 @@ cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
 
 def encode(object value, int proto=2, object source=None):
     """The reply for a value as bytes; see `encode_into`."""
+    return encoded(value, proto, source, REPLY_BYTES_MAX)
+
+
+def encode_within(object value, int proto, Py_ssize_t bytes_max, /):
+    """Like `encode`, with another limit for the length."""
+    return encoded(value, proto, None, max(bytes_max, OUT_FEW))
+
+
+cdef bytes encoded(object value, int proto, object source, Py_ssize_t bytes_max):
     cdef char few[OUT_FEW]
     cdef Out buffer
-    start(&buffer, few, proto, REPLY_BYTES_MAX, NULL if source is None else <PyObject*> source)
+    start(&buffer, few, proto, bytes_max, NULL if source is None else <PyObject*> source)
     try:
         put_whole(&buffer, value)
         return PyBytes_FromStringAndSize(buffer.data, buffer.used)

@@ -10,7 +10,7 @@ from typing import Final
 # Clients with connections; see `kinds`.
 CLIENTS: Final = (
     "queues", "streams", "messages", "transactions", "machines", "timers", "waiting",
-    "unique indexes", "leases", "bad calls", "migrations", "users", "zookeeper",
+    "unique indexes", "leases", "bad calls", "migrations", "users", "zookeeper", "scripts",
 )  # fmt: skip
 # These count as seen only if they strike. Each is a method of `Nemesis`, with this weight.
 FAULTS: Final = {

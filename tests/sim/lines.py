@@ -42,6 +42,9 @@ ERRORS: Final = (
     "ERR handler 'office.misbehave'",
     "ERR (no text)",
     "ERR 'seats.add' of version",  # the caller is too old
+    "ERR the script was ended",
+    "ERR the script was not run",
+    "ERR CONFIG SET failed (possibly related to argument 'raft-script-steps')",
     "ERR ACL failure in script",
     "ERR The user executing the script",  # the same below level 6
 )

@@ -23,6 +23,7 @@ from pyraft_fast._raft.work import Role
 from tests import COMPILED, SHIPPED_SIZES
 from tests.sim import checks, features, patches
 from tests.sim.archives import Archive
+from tests.sim.backlogs import Backlogs
 from tests.sim.checks import Checks
 from tests.sim.clients import Clients
 from tests.sim.consumers import Consumers
@@ -51,7 +52,9 @@ from tests.unit.raft.invariants import require
 
 CLUSTER = 0xC1
 KINDS = {kind.name: kind for kind in (Queues, Consumers, Listeners, Watchers, Ledgers)}
-ALL_KINDS = KINDS | {kind.name: kind for kind in (*OFFICE_KINDS, Buyers, Logins, Sessions)}
+ALL_KINDS = KINDS | {
+    kind.name: kind for kind in (*OFFICE_KINDS, Buyers, Logins, Sessions, Backlogs)
+}
 SETTLE_SECONDS = 2.0  # most new clusters are serving by then
 FAULT_SECONDS_MIN = 0.5
 CALM_SECONDS = 0.3  # how long clients run without faults

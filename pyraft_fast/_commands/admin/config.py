@@ -8,9 +8,16 @@ from typing import Any, Final
 
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.admin.parameters import ALIASES, PARAMETERS, ConfigParameter
+from pyraft_fast._commands.admin.parameters import (
+    ALIASES,
+    PARAMETERS,
+    ConfigParameter,
+    read_script_steps,
+)
 from pyraft_fast._commands.admin.shared_settings import SHARED
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
+from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS
+from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
 from pyraft_fast._commands.words import (
     Reply,
     Words,
@@ -19,6 +26,7 @@ from pyraft_fast._commands.words import (
     syntax_error,
 )
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
+from pyraft_fast._limits import SCRIPT_STEPS_MAX
 from pyraft_fast._security.files import check_change
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.future import Future
@@ -72,6 +80,7 @@ def do_config(node: AdminHost, words: Words) -> Reply | Future:
 
 def _get(node: AdminHost, patterns: Words) -> Map:
     shown = show_settings(node.settings)
+    shown[BASE_STEPS] = str(base_steps(node.store.databases) or SCRIPT_STEPS_MAX)
     found: dict[str, str] = {}
     for pattern in map(str, patterns):
         if pattern.lower() in shown:
@@ -91,9 +100,13 @@ def _set(node: AdminHost, words: Words) -> Future | bool:
             raise _refusal(str(name).lower(), "duplicate parameter")
         wanted[str(name).lower()] = str(text)
     shared = {OWN[name]: text for name, text in wanted.items() if OWN.get(name) in SHARED}
+    if BASE_STEPS in wanted:
+        shared[BASE_STEPS] = _read_base_steps(node, wanted.pop(BASE_STEPS))
     _read_changes(node.settings, wanted)  # so that nothing invalid gets into the log
     sharing = node.store.changes.share(shared) if shared and node.store.changes.share else None
     if sharing is None:
+        if BASE_STEPS in shared:
+            raise _refusal(BASE_STEPS, "send it to a node that takes writes")
         change_settings(node.settings, wanted)
         return True
 
@@ -109,6 +122,16 @@ def _set(node: AdminHost, words: Words) -> Future | bool:
     answer = Future(words)
     answer.follow(sharing, finish)
     return answer
+
+
+def _read_base_steps(node: AdminHost, text: str) -> str:
+    """It has no flag and no value of one node, since all must stop a script at the same point."""
+    if node.store.level < SCRIPT_BUDGETS:
+        raise _refusal(BASE_STEPS, f"it needs level {SCRIPT_BUDGETS}; finish the upgrade first")
+    try:
+        return read_script_steps(text)
+    except ConfigError as error:
+        raise _refusal(BASE_STEPS, str(error)) from None
 
 
 def show_settings(settings: Settings) -> dict[str, str]:

@@ -26,6 +26,7 @@ are:
 - Digests: digests (the mode), digests_count (entries), digests_differing (ids), and the indexes up
   to which a majority or all voters agree: digests_agreed, digests_agreed_by_all.
 - Repairs: repairs_uncleared (a count), last_repair (a sentence), commands_suspended (names).
+- Scripts: scripts_stopped (the names of those that a limit has stopped after they had written).
 - Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
   and versions_needed; see `_server.upgrades.versions`.
 - machines: dicts with the name, version and items of each typed machine.
@@ -397,6 +398,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",
         "commands_isolated", "commands_refused", "commands_suspended", "versions_needed",
+        "scripts_stopped",
     ):  # fmt: skip
         lines.append((f"raft_{name}", ",".join(info.get(name, []))))
     others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]

@@ -32,6 +32,9 @@ def _number(least: int, most: int = INT64_MAX) -> Callable[[str], str]:
     return read
 
 
+read_script_steps: Final = _number(100_000, 10**12)
+
+
 def _bytes(text: str) -> str:
     return str(memory(text))
 

@@ -134,7 +134,7 @@ def do_upgrade(node: AdminHost, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "RAFT.REPAIR <CLEAR|RESUME>", "0.5.0", "Ends the warning about repairs, or their suspensions.",
+    "RAFT.REPAIR <CLEAR|RESUME>", "0.5.0", "Clears repairs and script stops, or ends suspensions.",
     group="cluster", level=5, most=1, grows=False, acl=ADMIN,
 )  # fmt: skip
 def do_repair(node: AdminHost, words: Words) -> Status:

@@ -8,12 +8,13 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.state.script_limits import SHARED_SETTINGS
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
 
 SHARED: Final = frozenset({"notify_events"})  # fields of `Settings`
-STORE: Final = "config:shared"  # no machine has such a name
+STORE: Final = SHARED_SETTINGS
 SHARE: Final = "config set"  # the name of the entry
 
 
@@ -32,5 +33,7 @@ def do_share(node: AdminHost, words: Words) -> bool:
 def adopt(node: Any) -> None:
     """Let the cluster's values replace this node's own."""
     for name, text in node.store.databases.enter(STORE).data.pairs():
+        if name not in SHARED:  # scripts read their limit from the store
+            continue
         setattr(node.settings, name, SETTINGS[name].read(text))
         node.store.changes.choose_events(node.settings.notify_events)

@@ -184,17 +184,26 @@ class Interpreter:
         """Run a script and return its result. Raises NoRoom, ReplyError or CommandError."""
         self._random.journal = journal
         image = self.check(sha, text, function is not None)
-        result: tuple[bool, object] = self._state.run(image, journal, words, key_count, function)
-        ok, reply = result
-        if not ok:
-            raise self._failure(reply)
-        return reply
+        journal.state = self._state
+        try:
+            result: tuple[bool, object] = self._state.run(
+                image, journal, words, key_count, function, journal.steps_max
+            )
+            ok, reply = result
+            if not ok:
+                raise self._failure(reply)
+            return reply
+        finally:
+            journal.state = None
+            # The journal may hold millions of names.
+            self._random.journal = self._random.seeded_journal = None
 
     def _failure(self, message: Any) -> Exception:
         """The exception for an error that has ended the running script."""
         if message == OUT_OF_MEMORY:
             return NoRoom()
-        self._random.journal.is_runaway = message == self._too_long
+        if self._random.journal is not None:
+            self._random.journal.is_runaway = message == self._too_long
         return ReplyError(message)
 
 
@@ -206,6 +215,10 @@ class ReplyJournal:
         self.level = level
         self.lines_logged = 0
         self.is_runaway = False  # the script was stopped at the step limit
+        self.is_too_large = False  # it was stopped at the memory limit
+        self.steps_max: int = SCRIPT_STEPS_MAX
+        self.memory_bytes_max: int = SCRIPT_MEMORY_BYTES_MAX
+        self.state: Any = None  # the `LuaState`, while the script runs
         self.steps = 0  # the cost of the last command, which `call` adds to; see `costs`
         self._seed = -1
         # The bytes of a reply are limited, and the script pays for each element.
@@ -241,6 +254,9 @@ class ReplyJournal:
             self._seed = self.draw()
         return self._seed
 
+    def _parsed(self, reply: object, protocol: int) -> object:
+        return as_parsed(reply, protocol, self._items_max)
+
     def next(self, words: list[str] | None, protocol: int) -> object:
         """Return the reply to the script's next command, as a client would parse it."""
         self.steps = 0
@@ -249,7 +265,7 @@ class ReplyJournal:
                 raise CommandError(BAD_WORDS)
             if not words:
                 raise CommandError(NO_WORDS)
-            return as_parsed(self.call(words), protocol, self._items_max)
+            return self._parsed(self.call(words), protocol)
         except RaftException as error:
             self.steps += ERROR_STEPS
             return ReplyError(error.wire())
@@ -271,8 +287,8 @@ class LuaEngine:
         except KeyError:
             return self._create()
 
-    def _give_up(self) -> CommandError:
-        most = SCRIPT_MEMORY_BYTES_MAX // MIB
+    def _give_up(self, memory_bytes_max: int = 0) -> CommandError:
+        most = (memory_bytes_max or SCRIPT_MEMORY_BYTES_MAX) // MIB
         return CommandError(f"the script was ended: it takes more than {most} MiB")
 
     def check(self, sha: str, text: str) -> None:
@@ -303,6 +319,7 @@ class LuaEngine:
         try:
             return interpreter.run(sha, text, words, key_count, journal, function)
         except NoRoom:
-            raise self._give_up() from None
+            journal.is_too_large = True
+            raise self._give_up(journal.memory_bytes_max) from None
         finally:
             self._idle.add(interpreter)

@@ -217,17 +217,17 @@ class Random:
 
     def __init__(self) -> None:
         self.journal: Any = None  # the running script's; it supplies the seed
-        self._begun: Any = None  # the journal that `_state` belongs to
+        self.seeded_journal: Any = None  # the journal that `_state` belongs to
         self._state = 0
 
     def seed(self, value: float) -> None:
         """`math.randomseed(value)`."""
-        self._begun, self._state = self.journal, (int(value) & WORD) << 16 | 0x330E
+        self.seeded_journal, self._state = self.journal, (int(value) & WORD) << 16 | 0x330E
 
     def random(self, *bounds: float) -> float:
         """`math.random([[low,] high])`. Raises ValueError."""
-        if self._begun is not self.journal:
-            self._begun, self._state = self.journal, self.journal.seed()
+        if self.seeded_journal is not self.journal:
+            self.seeded_journal, self._state = self.journal, self.journal.seed()
         self._state = (self._state * 0x5DEECE66D + 0xB) % 2**48
         share = (self._state >> 17) % RAND_MAX / RAND_MAX
         if not bounds:

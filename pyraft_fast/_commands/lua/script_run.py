@@ -22,7 +22,7 @@ from pyraft_fast._commands.spec import READ, CommandSpec, level_of
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.databases import run_apart, select
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.syntax import ANY, NO_KEYS, ONE_KEY, Keys
 from pyraft_fast._commands.words import (
     Handler,
     Words,
@@ -46,6 +46,7 @@ class ScriptRun(ReplyJournal):
         self._may_write = may_write
         self.is_logged = may_write  # its outcome is compared, and it can be suspended
         self.is_out_of_memory = False  # its node is full, and it has not written yet
+        self.has_written = False
         self._user = user  # None if unrestricted
         self._gate: Any = context.command_gate
         self._caller: Any = _WRITER if may_write else _READER
@@ -96,7 +97,9 @@ class ScriptRun(ReplyJournal):
 
     def call(self, words: list[str]) -> object:
         """Run a command and note its cost in `steps`. Raises RaftException."""
-        row = self._admit(words)
+        return self._run_priced(self._admit(words), words)
+
+    def _run_priced(self, row: ScriptRow, words: list[str]) -> object:
         self.steps = row.steps
         if row.pads:
             before = size_of(self._context, words[1])
@@ -141,6 +144,8 @@ class ScriptRun(ReplyJournal):
             reply = run_apart(self._context, function, words)
         else:
             reply = function(self._context, words)
+        if row.changes_data:
+            self.has_written = True
         return reply.at_once if type(reply) is Wait else reply
 
     def may_call(self, words: list[str]) -> bool:
@@ -150,7 +155,7 @@ class ScriptRun(ReplyJournal):
         return may_call(self._user, words)
 
     def end(self) -> None:
-        """Release the cursors. The interpreter holds on to this run until the next script."""
+        """Release the cursors. Older interpreters hold on to this run until the next script."""
         self._scans.clear()
 
     def draw(self) -> int:
@@ -228,7 +233,23 @@ class ScriptRow:
         self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
         self.pads, self.pages = spec.pads, spec.pages
         self.selects = spec.name == "select"
+        self.changes_data: bool = self.is_write and spec.group != "pubsub"
+        self.has_keys = spec.data_keys != NO_KEYS or spec.find_keys is not None
+        self.has_one_key = spec.data_keys == ONE_KEY and spec.find_keys is None
+        self.has_only_keys = spec.data_keys == Keys(1, -1, 1) and spec.find_keys is None
+        self.may_create: bool = self.changes_data and spec.name not in ("del", "unlink")
+        self.lists_keys = spec.keyspace in ("list", "page")
+        self.moves_keys = spec.name in ("rename", "renamenx", "move", "copy", "swapdb")
         self.is_outcome = self.selects or spec.logged  # it decides what the script changes
+
+    def keys_in(self, words: list[str]) -> list[str]:
+        """The keys that a call names. If its arguments are invalid, the handler reports that."""
+        try:
+            if self.spec.find_keys is None:
+                return self.spec.keys.of(words)
+            return [key for key, _ in self.spec.find_keys(words)]
+        except CommandError:
+            return []
 
 
 ROWS: Final = {spec.name: ScriptRow(spec) for spec in _callable()}

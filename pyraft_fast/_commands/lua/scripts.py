@@ -13,11 +13,13 @@ from typing import Final
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.gate import out_of_memory
+from pyraft_fast._commands.lua.budgeted_run import BudgetedRun
 from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine
 from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state.rules import SMALL_IMAGES
+from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS, SMALL_IMAGES
 from pyraft_fast._commands.state.script_cache import sha_of
+from pyraft_fast._commands.state.script_limits import BASE_STEPS, record_stop
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import (
     Reply,
@@ -29,7 +31,8 @@ from pyraft_fast._commands.words import (
 )
 from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
 from pyraft_fast._legacy.rules import ISOLATED_SCRIPTS
-from pyraft_fast._limits import SCRIPTS_BYTES_MAX
+from pyraft_fast._limits import MIB, SCRIPTS_BYTES_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import (
     CommandError,
     NoScript,
@@ -39,6 +42,8 @@ from pyraft_fast.errors import (
     ReplyError,
 )
 from pyraft_fast.protocol.replies import Status
+
+logger = get_logger("pyraft_fast.scripts")
 
 COMMANDS: Final = Commands("scripting")
 
@@ -111,26 +116,49 @@ def run(
     if count < 0:
         raise CommandError("Number of keys can't be negative")
     store = context.store
-    if store.level >= ISOLATED_SCRIPTS:
+    subject = f"function {function} of {sha}" if function else f"script {sha}"
+    caller: ScriptRun
+    if store.level >= SCRIPT_BUDGETS:
+        caller = BudgetedRun(context, may_write, user, subject, words)
+    elif store.level >= ISOLATED_SCRIPTS:
         caller = ScriptRun(context, may_write, user)
     else:
         caller = OldRun(context, may_write, user)
     if caller.is_logged:
-        _begin_logged(store, sha, function)
+        _begin_logged(store, function or sha, subject)
         caller.is_out_of_memory = not allows_oom and store.scripts.full_index == _index_of(store)
     try:
         reply = _engine(store.level).run(sha, text, words, count, caller, function)
     except ReplyError as error:
         if caller.is_out_of_memory and error.code == OutOfMemory.code:
             raise out_of_memory() from None  # the class that Python callers catch
+        if caller.is_runaway:
+            raise ReplyError(f"ERR the script was ended after {caller.steps_max} steps") from None
         raise
     finally:
         caller.end()
         if caller.is_logged and caller.is_runaway:
             store.scripts.record_runaway(function or sha, _index_of(store))
+        if caller.is_runaway or caller.is_too_large:
+            _report_stop(store, subject, caller)
     if isinstance(reply, RaftException):
         raise reply  # so that INFO counts it
     return reply
+
+
+def _report_stop(store: Store, subject: str, caller: ScriptRun) -> None:
+    """Log that a limit has stopped a script, and record it if its work may be half done."""
+    if caller.is_runaway:
+        text = f"{subject} was stopped after {caller.steps_max} steps."
+    else:
+        text = f"{subject} was stopped at {caller.memory_bytes_max // MIB} MiB of memory."
+    if caller.has_written:
+        text += f" Its writes in log entry {_index_of(store)} were kept, so check its keys."
+    if caller.is_runaway and store.level >= SCRIPT_BUDGETS:
+        text += f" If it is not endless, allow more with CONFIG SET {BASE_STEPS}."
+    logger.warning("%s", text)
+    if isinstance(caller, BudgetedRun) and caller.has_written:
+        record_stop(store.databases, subject, caller.extra_steps)
 
 
 def _index_of(store: Store) -> int:
@@ -140,13 +168,12 @@ def _index_of(store: Store) -> int:
     return store.version
 
 
-def _begin_logged(store: Store, sha: str, function: str | None) -> None:
+def _begin_logged(store: Store, name: str, subject: str) -> None:
     """Name a script that runs on every node in its entry's outcome, or raise if it must not run."""
     # A pipeline or transaction can put one endless script into a log entry thousands of times.
     # Only the first runs. Read-only scripts take no part, since they may run on one node alone.
-    if store.scripts.is_runaway(function or sha, _index_of(store)):
+    if store.scripts.is_runaway(name, _index_of(store)):
         raise CommandError("the script was not run: it has just exceeded its step limit")
-    subject = f"function {function} of {sha}" if function else f"script {sha}"
     if refusal := store.databases.repairs.refusal(subject):
         raise refusal
     store.outcome.subject = subject

@@ -19,6 +19,11 @@ def as_parsed(value: object, protocol: int, items_max: int) -> object:
         return OK
     if kind is Status:
         return value
+    return parse(encode(value, protocol), items_max)
+
+
+def parse(encoded: bytes, items_max: int) -> object:
+    """The value of one whole reply."""
     parser = ReplyParser(items_max=items_max)
-    parser.feed(encode(value, protocol))
+    parser.feed(encoded)
     return parser.take()[0]

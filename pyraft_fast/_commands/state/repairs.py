@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.script_limits import clear_stops, stopped_scripts
 from pyraft_fast._commands.words import Words
 from pyraft_fast.errors import CommandError
 
@@ -97,8 +98,9 @@ class Repairs:
         self._put(RECORD, SUSPECT + name, self._databases.enter(0).now_ms)
 
     def clear(self) -> None:
-        """The operator has seen the repairs so far."""
+        """The operator has seen the repairs and the stopped scripts so far."""
         self._put(RECORD, "cleared", self.count)
+        clear_stops(self._databases)
 
     def resume(self) -> None:
         """Lift all suspensions."""
@@ -132,4 +134,5 @@ class Repairs:
             "repairs_uncleared": uncleared,
             "last_repair": self._get(RECORD, "last") or "",
             "commands_suspended": [name for name in list(names) if self.refusal(name)],
+            "scripts_stopped": stopped_scripts(self._databases),
         }

@@ -121,6 +121,8 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
         found.append(f"Data were repaired: {info['last_repair']}.")
     if info["commands_suspended"]:
         found.append(f"Suspended: {', '.join(info['commands_suspended'])}.")
+    if info["scripts_stopped"]:
+        found.append(f"Stopped after writing: {', '.join(info['scripts_stopped'])}; see the log.")
     if info["commands_isolated"]:
         found.append(f"Crashed or hung: {', '.join(info['commands_isolated'])}; see the log.")
     for name in ("migrations_failed", "machines_waiting", "machines_refused"):

@@ -28,6 +28,10 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_leader_busy_with": "all writes wait for a slow call on the leader",
     "raft_commands_refused": "these commands are refused until all nodes run the same code",
     "raft_commands_suspended": "these commands are suspended, because nodes' results differed",
+    "raft_scripts_stopped": (
+        "these scripts were stopped after they had written; check their keys, and send "
+        "RAFT.REPAIR CLEAR"
+    ),
     "raft_commands_isolated": "these commands have crashed or hung, and are tested before they run",
     "raft_migrations_failed": "the new release cannot take over",
     "raft_machines_waiting": "a node's own calls are refused until the cluster runs its release",

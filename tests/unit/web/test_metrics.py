@@ -44,6 +44,7 @@ def info(**others: Any) -> dict[str, Any]:
         "role": "leader", "serving": True, "term": 2, "voters": ["1", '2"\n', "3"],
         "voters_reached": 2, "members": members, "commit_index": 9, "index": 8, "clock_off_ms": -20,
         "digests_differing": [], "repairs_uncleared": 0, "commands_suspended": [],
+        "scripts_stopped": [],
         "commands_isolated": [],
         "timers": [{"field": "shop.timers", "waiting": 3, "failing": 1, "held": 0}],
         "connected_clients": 1, "clients_max": 100, "waiting_clients": 0,

@@ -1,0 +1,137 @@
+"""Lets a script work in proportion to the data that it finds.
+
+Queues move their whole backlog in one script, so no fixed limit can tell work from an endless loop.
+Each key adds to the budget once, by the size that it had before the script first named it. What the
+script creates adds nothing, so an endless loop still ends.
+
+Counting a collection's elements is cheap. Weighing them takes a pass over all of them, which a
+script that pops one job of a million must not pay for. So collections are weighed only once the
+script has received many bytes.
+
+All of this depends on replicated data only. Changing a number needs a new agreement level.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._commands.lua.sizes import count_elements, weigh
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.types import TreeNode
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._entry import Packed
+from pyraft_fast._native._keyspace import StringView
+
+ELEMENT_STEPS: Final = 1000  # BullMQ takes about 400 to remove a job
+ELEMENT_MEMORY_BYTES: Final = 512
+BYTE_STEPS: Final = 4
+BYTE_MEMORY_BYTES: Final = 4  # a text, a changed copy, and as much garbage
+UNWEIGHED_BYTES_MAX: Final = 16 * MIB  # of replies
+
+
+class VisitedDatabase:
+    """What a script has named in one database."""
+
+    def __init__(self, store: Store, key_count: int) -> None:
+        self.store = store
+        self.unlisted_count = key_count  # the keys that the first KEYS or SCAN adds
+        self.keys: dict[str, bool] = {}  # true for a collection that has yet to be weighed
+
+
+class Budget:
+    """The steps and the memory that one run of a script gets on top of the base."""
+
+    def __init__(self, store: Store, base_steps: int) -> None:
+        self.steps = 0
+        self.memory_bytes = 0
+        self._current = VisitedDatabase(store, len(store.data))
+        self._visited = [self._current]
+        self._moved: dict[str, bool] = {}  # names that the script may have filled in any database
+        self._is_weighing = False
+        # Work on the bytes that arrive before the weighing may take half of the base.
+        self._unweighed_bytes_left = min(UNWEIGHED_BYTES_MAX, base_steps // (2 * BYTE_STEPS))
+        self._added_bytes = 0  # what writes were given until then, less what they returned
+
+    def add(self, element_count: int, size_bytes: int) -> None:
+        """Allow for work on this much data."""
+        self.steps += ELEMENT_STEPS * element_count + BYTE_STEPS * size_bytes
+        self.memory_bytes += ELEMENT_MEMORY_BYTES * element_count + BYTE_MEMORY_BYTES * size_bytes
+
+    def visit(self, key: str, may_create: bool) -> None:
+        """Count a key that a command is about to use, unless it has been counted."""
+        store, keys = self._current.store, self._current.keys
+        if key in keys:
+            return
+        value = store.get_raw(key)  # it may have expired, but then all nodes still have it
+        if value is None:
+            if may_create:
+                keys[key] = False
+            return
+        is_packed = type(value) is Packed
+        kind = store.data.kind(key) if is_packed else type(value)
+        if kind is TreeNode or key in self._moved:  # trees are created without naming a key
+            keys[key] = False
+        elif kind is str or kind is bytes:
+            keys[key] = False
+            self.add(1, StringView(value).size if is_packed else weigh(value))
+        else:
+            keys[key] = not self._is_weighing
+            if is_packed:
+                value = store.data.peek(key, value, ())
+            self.add(1 + count_elements(value), weigh(value) if self._is_weighing else 0)
+
+    def list_keys(self) -> None:
+        """Count the names in the database, for KEYS or SCAN."""
+        self.add(self._current.unlisted_count, 0)
+        self._current.unlisted_count = 0
+
+    def select(self, store: Store) -> None:
+        """Go on in another database."""
+        for database in self._visited:
+            if database.store is store:
+                self._current = database
+                return
+        self._current = VisitedDatabase(store, max(0, len(store.data) - len(self._moved)))
+        self._visited.append(self._current)
+
+    def follow(self, name: str, words: list[str]) -> None:
+        """Keep track of data that a command has put under another name or into another database."""
+        if name == "swapdb":
+            self._start_weighing()
+            for database in self._visited:
+                self._moved.update(database.keys)
+                database.keys.clear()
+        elif name == "move":
+            self._moved[words[1]] = False
+        elif name == "copy":
+            self._moved[words[2]] = False
+        elif self._current.keys.get(words[1]):
+            self._current.keys[words[2]] = True
+
+    def note_write(self, words: list[str]) -> None:
+        """Note the bytes that a write may have added, which the weighing has to leave out."""
+        for place in range(2, len(words)):
+            self._added_bytes += len(words[place])
+
+    def note_reply(self, reply: Any, size_bytes: int, is_write: bool) -> None:
+        """Note a command's reply. That of a write may be data that no key holds any more."""
+        if self._is_weighing:
+            return
+        self._unweighed_bytes_left -= size_bytes
+        if self._unweighed_bytes_left < 0:
+            if is_write:
+                self._added_bytes -= weigh(reply)  # it may have been too long to encode
+            self._start_weighing()
+        elif is_write:
+            self._added_bytes -= size_bytes
+
+    def _start_weighing(self) -> None:
+        if self._is_weighing:
+            return
+        self._is_weighing = True
+        size_bytes = 0
+        for database in self._visited:
+            for key, is_unweighed in database.keys.items():
+                if is_unweighed:
+                    size_bytes += weigh(database.store.peek(key))
+        self.add(0, max(0, size_bytes - self._added_bytes))

@@ -1,0 +1,120 @@
+"""A run of a script whose limits follow its `Budget`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.data.costs import size_of
+from pyraft_fast._commands.lua.budget import Budget
+from pyraft_fast._commands.lua.script_run import ROWS, ScriptRow, ScriptRun
+from pyraft_fast._commands.lua.values import as_parsed, parse
+from pyraft_fast._commands.state.script_limits import base_steps, extra_steps_at_stop
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.words import Words
+from pyraft_fast._limits import REPLY_BYTES_MAX, SCRIPT_GROWN_MEMORY_BYTES_MAX
+from pyraft_fast._native._resp import encode_within
+from pyraft_fast.errors import RaftException
+
+GRANT_STEPS_MIN: Final = 50_000  # smaller amounts add up first, which spares short scripts the call
+TOO_LONG: Final = b"-ERR a reply has at most"
+NEAR_PLACES: Final = 100  # from an end of a list
+NEAR_STEPS: Final = 300  # to remove an element there
+
+
+class BudgetedRun(ScriptRun):
+    """Shows each command to the budget, and raises the interpreter's limits to match it."""
+
+    def __init__(
+        self, context: Context, may_write: bool, user: User | None, name: str, words: Words
+    ) -> None:
+        super().__init__(context, may_write, user)
+        self.steps_max = base_steps(self._store.databases) or self.steps_max
+        self.extra_steps = 0
+        self._name = name
+        self._base_memory_bytes = self.memory_bytes_max
+        self._reply_bytes_max: int = REPLY_BYTES_MAX
+        self._next_grant_steps = GRANT_STEPS_MIN
+        self._is_write = False  # the current command
+        self._budget = Budget(self._store, self.steps_max)
+        for place in range(3, len(words)):
+            self._budget.add(1, len(str(words[place])))
+
+    def call(self, words: list[str]) -> object:
+        """See `ScriptRun`."""
+        row, budget = self._admit(words), self._budget
+        self._visit_keys(row, words)
+        self._grant()
+        if row.name == "lrem" and self._removes_near_end(words):
+            self.steps = NEAR_STEPS
+            reply = self._run(row, words)
+        else:
+            reply = self._run_priced(row, words)
+        self._is_write = row.changes_data
+        if row.may_create:
+            budget.note_write(words)
+        if row.moves_keys:
+            budget.follow(row.name, words)
+        if row.selects:
+            budget.select(self._store)
+        return reply
+
+    def _visit_keys(self, row: ScriptRow, words: list[str]) -> None:
+        if row.has_one_key:
+            self._budget.visit(words[1], row.may_create)
+        elif row.has_only_keys:
+            for place in range(1, len(words)):
+                self._budget.visit(words[place], row.may_create)
+        elif row.lists_keys:
+            self._budget.list_keys()
+        elif row.has_keys:
+            for key in row.keys_in(words):
+                self._budget.visit(key, row.may_create)
+
+    def _removes_near_end(self, words: list[str]) -> bool:
+        """Whether an LREM is over after a few elements of a long list.
+
+        Its usual price grows with the list, so no budget would let a script empty one that way.
+        """
+        if size_of(self._context, words[1]) <= 10 * NEAR_PLACES:
+            return False
+        search = ["lpos", words[1], words[3], "rank", words[2], "maxlen", str(NEAR_PLACES)]
+        try:
+            return ROWS["lpos"].function(self._context, search) is not None
+        except RaftException:  # a count of 0, or an error that LREM reports itself
+            return False
+
+    def _parsed(self, reply: object, protocol: int) -> object:
+        if isinstance(reply, int) or reply is None:
+            return as_parsed(reply, protocol, self._items_max)
+        if isinstance(reply, str):
+            self._note_reply(reply, len(reply))
+            return as_parsed(reply, protocol, self._items_max)
+        bytes_max = self._reply_bytes_max
+        encoded = encode_within(reply, protocol, bytes_max)
+        is_too_long = encoded.startswith(TOO_LONG)
+        self._note_reply(reply, bytes_max if is_too_long else len(encoded))
+        if is_too_long and self._reply_bytes_max > bytes_max:
+            encoded = encode_within(reply, protocol, self._reply_bytes_max)
+        return parse(encoded, self._items_max)
+
+    def _note_reply(self, reply: object, size_bytes: int) -> None:
+        self._budget.note_reply(reply, size_bytes, self._is_write)
+        self._grant()
+
+    def _grant(self) -> None:
+        steps, memory_bytes = self._budget.steps, self._budget.memory_bytes
+        if steps < self._next_grant_steps:
+            return
+        self._next_grant_steps = steps + GRANT_STEPS_MIN
+        # An endless loop of RPUSH leaves a list of 1.5 million elements. If its next call counted
+        # those, it would leave 25 million, and the call after that would fill the memory.
+        steps_at_stop = extra_steps_at_stop(self._store.databases, self._name)
+        if steps_at_stop is not None:
+            steps = min(steps, steps_at_stop)
+        memory_bytes = min(memory_bytes, SCRIPT_GROWN_MEMORY_BYTES_MAX - self._base_memory_bytes)
+        self.memory_bytes_max = self._base_memory_bytes + memory_bytes
+        self._reply_bytes_max = REPLY_BYTES_MAX + memory_bytes // 3
+        self.state.extend(steps - self.extra_steps, self.memory_bytes_max)
+        self.steps_max += steps - self.extra_steps
+        self.extra_steps = steps

@@ -1,0 +1,26 @@
+"""The base of a script's budget, and the record of stops, belong to the cluster."""
+
+from __future__ import annotations
+
+from pyraft_fast._commands.state.script_cache import sha_of
+
+SLOW = "redis.call('incr', 'begun') for _ = 1, 3e5 do end return redis.call('incr', 'done')"
+
+
+def test_an_operator_sees_a_stop_and_allows_more_steps(cluster):
+    client, other = cluster.client(cluster.follower()), cluster.leader()
+    assert "between" in client.send("config", "set", "raft-script-steps", 0).error
+    client.call("config", "set", "raft-script-steps", 200_000)
+    assert "after 200000 steps" in client.send("eval", SLOW, 0).error
+    cluster.client(other).call("save")
+    cluster.kill(other)
+    cluster.wait_ready(cluster.start(other))
+    for node in cluster.nodes:
+        client = cluster.client(node)
+        assert "after 200000 steps" in client.send("eval", SLOW, 0).error
+        assert "200000" in str(client.call("config", "get", "raft-script-*"))
+        assert f"raft_scripts_stopped:script {sha_of(SLOW)}\r\n" in client.call("info", "raft")
+    client.call("config", "set", "raft-script-steps", 400_000)
+    assert client.call("eval", SLOW, 0) == 1
+    client.call("raft.repair", "clear")
+    assert "raft_scripts_stopped:\r\n" in client.call("info", "raft")
