@@ -13,7 +13,7 @@ import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from itertools import accumulate, chain, islice
+from itertools import chain, islice
 from typing import Any, Final, SupportsIndex
 
 from pyraft_fast._commands.types.lists import RedisList
@@ -228,29 +228,42 @@ class LongList(RedisList):
         if type(wanted) is str:
             with suppress(CommandError):  # a str that cannot be packed may still be in a list
                 sought = packb(wanted)
-        sizes = [len(self.middle.front), *self.middle.sizes, _size(self)]
-        starts = accumulate(sizes, initial=0)
-        parts = list(
-            zip(starts, sizes, (self.middle.front, *self.middle.blocks, None), strict=False)
-        )
         found: list[int] = []
-        for start, size, part in reversed(parts) if backwards else parts:
+        passed = 0
+        for size, part in self._parts(backwards):
             if scan_max <= 0 or len(found) >= most:
                 break
             if type(part) is not Packed or sought is None or packed_has(part, sought):
                 items = list(_iter(self)) if part is None else opened(part)
                 places = places_of(items, wanted, most - len(found), scan_max, backwards)
+                start = len(self) - passed - size if backwards else passed
                 found += [start + place for place in places]
             scan_max -= size
+            passed += size
         return found
+
+    def _parts(self, backwards: bool) -> Iterator[tuple[int, Any]]:
+        """The front, the blocks and None for the tail, each after its size."""
+        middle = self.middle
+        front, tail = [(len(middle.front), middle.front)], [(_size(self), None)]
+        if backwards:
+            blocks = zip(reversed(middle.sizes), reversed(middle.blocks), strict=True)
+            return chain(tail, blocks, front)
+        return chain(front, zip(middle.sizes, middle.blocks, strict=True), tail)
 
     # The middle
 
     def _locate(self, at: int) -> tuple[int, int]:
         """The block number and index of an element that comes after `front`."""
+        behind = self.middle.inner - at
         at -= len(self.middle.front)
         if self.middle.is_even:
             return divmod(at, BLOCK)
+        if behind < at:
+            for passed, size in enumerate(reversed(self.middle.sizes), 1):
+                if behind <= size:
+                    return len(self.middle.sizes) - passed, size - behind
+                behind -= size
         for number, size in enumerate(self.middle.sizes):
             if at < size:
                 return number, at
