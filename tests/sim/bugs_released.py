@@ -108,7 +108,7 @@ RELEASED: Final[list[Bug]] = [
             "NOBODY if is_unfit else raft.config.priority",
             "raft.config.priority",
         ),
-        seeds=4,
+        seeds=7,
     ),
     bug(
         "clock-in-a-handler-costs-a-node",
