@@ -23,6 +23,7 @@ def do_cas(node, words):
     return expected
 
 
-node = raft.make_default_node()
-node.worker.handler["cas"] = [do_cas, "we", 3, 3]  # function, write + log entry, 3 to 3 words
-raise SystemExit(node.run())
+if __name__ == "__main__":
+    node = raft.make_default_node()
+    node.worker.handler["cas"] = [do_cas, "we", 3, 3]  # function, write + log entry, 3 to 3 words
+    raise SystemExit(node.run())

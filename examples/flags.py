@@ -12,8 +12,6 @@ from contextlib import closing, suppress
 from pyraft_fast import RaftException, raft
 from pyraft_fast.ready import Config
 
-node = raft.make_default_node(machines=[Config])
-
 
 async def tell(reader, writer):
     version = 0
@@ -30,4 +28,6 @@ async def main():
         await node.wait_stopped()
 
 
-asyncio.run(main())
+if __name__ == "__main__":
+    node = raft.make_default_node(machines=[Config])
+    asyncio.run(main())

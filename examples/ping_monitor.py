@@ -65,13 +65,14 @@ class PingMonitor(raft.RaftNode):
             print(f"target {target} is up again", flush=True)
 
 
-parser = argparse.ArgumentParser()
-parser.add_argument("--targets", type=lambda text: text.split(","), default=["127.0.0.1:22"])
-parser.add_argument("--every", type=float, default=1.0, help="seconds between rounds")
-parser.add_argument("--fails", type=int, default=5, help="failed rounds in a row that count")
-args = raft.parse_default_args(parser)
-node = PingMonitor(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
-node.args = args
-node.start()
-threading.Thread(target=lambda: asyncio.run(node.watch())).start()
-node.join()
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--targets", type=lambda text: text.split(","), default=["127.0.0.1:22"])
+    parser.add_argument("--every", type=float, default=1.0, help="seconds between rounds")
+    parser.add_argument("--fails", type=int, default=5, help="failed rounds in a row that count")
+    args = raft.parse_default_args(parser)
+    node = PingMonitor(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
+    node.args = args
+    node.start()
+    threading.Thread(target=lambda: asyncio.run(node.watch())).start()
+    node.join()

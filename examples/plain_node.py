@@ -5,6 +5,7 @@ python3 plain_node.py -a 127.0.0.1:5010 -i 1
 
 from pyraft_fast import raft
 
-node = raft.make_default_node()
-node.start()
-node.join()
+if __name__ == "__main__":
+    node = raft.make_default_node()
+    node.start()
+    node.join()

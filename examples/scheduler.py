@@ -21,4 +21,5 @@ async def main():
                 await asyncio.sleep(0.5)
 
 
-asyncio.run(main())
+if __name__ == "__main__":
+    asyncio.run(main())

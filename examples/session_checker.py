@@ -36,10 +36,11 @@ def check_sessions(node):
         node.shutdown_event.wait(node.args.every)
 
 
-parser = argparse.ArgumentParser()
-parser.add_argument("--every", type=float, default=5.0, help="seconds between rounds")
-parser.add_argument("--lifetime", type=float, default=60.0, help="seconds a session lives")
-node = raft.make_default_node(parser)
-node.start()
-threading.Thread(target=check_sessions, args=(node,)).start()
-node.join()
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--every", type=float, default=5.0, help="seconds between rounds")
+    parser.add_argument("--lifetime", type=float, default=60.0, help="seconds a session lives")
+    node = raft.make_default_node(parser)
+    node.start()
+    threading.Thread(target=check_sessions, args=(node,)).start()
+    node.join()

@@ -57,10 +57,11 @@ def check_urls(node):
         node.shutdown_event.wait(node.args.every)
 
 
-parser = argparse.ArgumentParser()
-parser.add_argument("--every", type=float, default=5.0, help="seconds between rounds")
-node = raft.make_default_node(parser)
-node.worker.handler["found"] = [do_found, "we", 3, 3]
-node.start()
-threading.Thread(target=check_urls, args=(node,)).start()
-node.join()
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--every", type=float, default=5.0, help="seconds between rounds")
+    node = raft.make_default_node(parser)
+    node.worker.handler["found"] = [do_found, "we", 3, 3]
+    node.start()
+    threading.Thread(target=check_urls, args=(node,)).start()
+    node.join()

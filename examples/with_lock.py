@@ -78,10 +78,11 @@ def run_with_watchdog(command, lock):
         return status
 
 
-_, nodes, name, *command = sys.argv
-try:
-    with Client(nodes) as client, Lock(client, name) as lock:
-        status = run_with_watchdog(command, lock)
-except LockLost as error:
-    sys.exit(str(error))
-sys.exit(status)
+if __name__ == "__main__":
+    _, nodes, name, *command = sys.argv
+    try:
+        with Client(nodes) as client, Lock(client, name) as lock:
+            status = run_with_watchdog(command, lock)
+    except LockLost as error:
+        sys.exit(str(error))
+    sys.exit(status)

@@ -14,6 +14,7 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable
+from decimal import Decimal
 from functools import partial, update_wrapper
 from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
@@ -30,6 +31,10 @@ from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.admin.config import change_settings, show_settings
+from pyraft_fast._commands.handlers import numbers
+from pyraft_fast._commands.handlers.calls import HandlerRun, plain_reply, words_of
+from pyraft_fast._commands.handlers.signatures import table_of
+from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
 from pyraft_fast._commands.state.handler_warnings import TUPLE_ARGUMENT
 from pyraft_fast._config.address import parse_address
@@ -54,6 +59,7 @@ from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
 REQUEST_SECONDS = 10.0  # pyraft's timeout; the engine answers much sooner
+MISLEADING_TYPES = frozenset({int, float, tuple})  # as arguments of `request`
 LEVELS_KEPT = 16  # results of `reading` and `retrying`
 
 
@@ -109,6 +115,7 @@ class RaftNode(NodeContextManager):
         if self.worker is None:
             self.worker = MergedWorker(None, BaseWorker(), RedisWorker())
         self.worker_map: dict[int, Worker] = {0: self.worker}
+        self.worker.handler.update(table_of(settings.handlers))
         self.worker.init_node(self)
         self.machines = Machines(
             self, in_direct_read=lambda: self.engine.in_direct_read(),
@@ -189,6 +196,8 @@ class RaftNode(NodeContextManager):
         if entry is None:
             return None
         function: Callable[..., Any] = entry[0] if isinstance(entry, (list, tuple)) else entry
+        if self.store.tracker.runs_handler():  # elsewhere it may be meant for a table
+            function = numbers.checked(name, function)
         return function
 
     # Machines
@@ -312,12 +321,25 @@ class RaftNode(NodeContextManager):
 
     # Requests
 
+    def call(self, *words: str | bytes | float | Decimal) -> Any:
+        """Run a command with the words that a client would send, and raise any error.
+
+        In a handler, a built-in command runs at once, as with `redis.call` in a script. Elsewhere
+        this waits for the answer, like `request`. OK is True, and scores are floats.
+        """
+        reply = self.store.tracker.call(HandlerRun, self, words)
+        if reply is not NotImplemented:
+            return reply
+        command = words_of(words)
+        reply = self.propose(command)
+        return plain_reply(reply) if is_callable_from_script(command[0].lower()) else reply
+
     def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
         """Run a command through the log or as a read, depending on its flags.
 
         Returns its value or raises its error. With `async_run`, returns a Future instead.
         """
-        self._warn_of_tuples(cmd, worker_offset)
+        self._warn_of_types(cmd, worker_offset)
         future = self.engine.submit(cmd, worker_offset, not async_run)
         return future if async_run else future.get(REQUEST_SECONDS)
 
@@ -336,18 +358,22 @@ class RaftNode(NodeContextManager):
 
     def request_async(self, *cmd: Any) -> Future:
         """Run a command; the Future can be waited for, awaited, or given a callback."""
-        self._warn_of_tuples(cmd, 0)
+        self._warn_of_types(cmd, 0)
         return self.engine.submit(cmd)
 
-    def _warn_of_tuples(self, words: Any, offset: int) -> None:
-        """The log has one type for lists and tuples. A machine restores its declared types."""
-        if not isinstance(words, (list, tuple)) or tuple not in map(type, words):
+    def _warn_of_types(self, words: Any, offset: int) -> None:
+        """Warn of numbers as names, and of tuples, which the log turns into lists."""
+        if not isinstance(words, (list, tuple)) or MISLEADING_TYPES.isdisjoint(map(type, words)):
             return
-        worker, name = self.worker_map.get(offset), str(words[0]).lower()
-        if worker is None or name in self.machines.methods:
+        worker, name = self.worker_map.get(max(0, offset)), str(words[0]).lower()
+        if worker is None or name in self.machines.methods:  # a machine restores declared types
             return
-        spec = worker.table.resolve(name)
-        if spec is not None and spec.logged:
+        spec, check = worker.table.resolve(name), numbers.check_of(name)
+        if spec is None:
+            return
+        if check is not None and check.function is spec.function:
+            check.check(self, words)
+        if spec.logged and tuple in map(type, words):
             position = [*map(type, words)].index(tuple)
             self.store.databases.warnings.warn(name, TUPLE_ARGUMENT, position)
 

@@ -27,7 +27,8 @@ from typing import Any
 
 from pyraft_fast import common
 from pyraft_fast._commands.admin.log_level import LEVELS as LOG_LEVELS
-from pyraft_fast._commands.handler_databases import callers_database, database_0
+from pyraft_fast._commands.handlers.databases import callers_database, database_0
+from pyraft_fast._commands.handlers.signatures import Handlers, Key, read_handler, write_handler
 from pyraft_fast._commands.noop import idle
 from pyraft_fast._commands.versions import version
 from pyraft_fast._config.address import GuessedAddress, is_loopback, parse_address, parse_ensemble
@@ -74,6 +75,7 @@ __all__ = [
     "ERROR_NOT_EXISTS",
     "ERROR_TYPE",
     "Future",
+    "Key",
     "RaftException",
     "RaftNode",
     "bytes_to_str",
@@ -85,12 +87,14 @@ __all__ = [
     "make_default_node",
     "os",
     "parse_default_args",
+    "read_handler",
     "settings_of",
     "socket",
     "sys",
     "threading",
     "time",
     "version",
+    "write_handler",
 ]
 
 # Settings that have another name in the parsed arguments. Programs may have a --password-file.
@@ -403,6 +407,7 @@ def make_default_node(
     machines: Sequence[type[Machine]] = (),
     leader_tasks: Sequence[Callable[..., Any]] = (),
     variable: str | None = None,
+    handlers: Handlers = (),
 ) -> RaftNode:
     """Build the node that the command line asks for, not yet started.
 
@@ -410,7 +415,8 @@ def make_default_node(
     are replicated alongside the Redis data, and `leader_tasks` run while the node leads. If the
     command line belongs to something else, such as a web server, `variable` names an environment
     variable with the flags: NODE="-i 1 -a 127.0.0.1:5010". The server's workers then share the
-    node, and a missing variable is an error only when the node starts.
+    node, and a missing variable is an error only when the node starts. `handlers` are functions
+    with `@write_handler` or `@read_handler`.
     """
     if parser is None:
         parser = FlagParser(
@@ -420,17 +426,17 @@ def make_default_node(
             advice=REDIS_FLAGS,
         )
     if variable is None:
-        return node_of(parse_default_args(parser, argv), machines, leader_tasks)
+        return node_of(parse_default_args(parser, argv), machines, leader_tasks, handlers)
 
     def build() -> RaftNode:
         flags = _flags_in(variable)
         args = parse_default_args(copy.deepcopy(parser), flags)  # it adds our flags to the parser
-        return node_of(args, machines, leader_tasks)
+        return node_of(args, machines, leader_tasks, handlers)
 
     if os.environ.get(variable, "").strip():
         node = build()
     else:
-        node = DeferredNode(build, machines=machines, leader_tasks=leader_tasks)
+        node = DeferredNode(build, machines=machines, leader_tasks=leader_tasks, handlers=handlers)
     node.is_shared = True
     return node
 
@@ -439,12 +445,18 @@ def node_of(
     args: argparse.Namespace,
     machines: Sequence[type[Machine]] = (),
     leader_tasks: Sequence[Callable[..., Any]] = (),
+    handlers: Handlers = (),
 ) -> RaftNode:
     """Build a node from the result of `parse_default_args`."""
     node = RaftNode(
-        args.nid, args.addr, args.ensemble_map, machines=machines, leader_tasks=leader_tasks,
+        args.nid,
+        args.addr,
+        args.ensemble_map,
+        machines=machines,
+        leader_tasks=leader_tasks,
+        handlers=handlers,
         **settings_of(args),
-    )  # fmt: skip
+    )
     node.args = args
     node.settings.config_file = os.path.abspath(args.raft_config) if args.raft_config else ""
     if args.load:

@@ -109,6 +109,7 @@ cdef class KeyTracker:
     cdef StoredContainers stored
     cdef readonly object handler  # the name of the plain handler that is running, or None
     cdef readonly u64 handler_calls  # tells one long call from many short ones
+    cdef object calls  # runs its `node.call`s, or None before the first
     cdef set dropped_expiries  # the keys whose deadlines its assignments have removed, or None
     # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
     # new value, False after any other change, or else the digest of the container that it fetched.
@@ -245,6 +246,30 @@ cdef class KeyTracker:
             for key, (copy, before) in copies.items():
                 if checked(copy) != <u64>before:
                     refuse_machine(key)
+
+    cpdef bint runs_handler(self):
+        """Whether this thread is inside a plain handler."""
+        return (
+            self.handler is not None and self.copier is None
+            and self.thread == PyThread_get_thread_ident()
+        )
+
+    def call(self, make_run, node, words, /):
+        """Run a handler's `node.call`, or return NotImplemented outside a handler.
+
+        At its first call, `make_run(node, may_write)` gives the object that performs them all.
+        """
+        cdef bint checks_values = self.checks_values
+        cdef dict touched_keys = self.touched_keys
+        if not self.runs_handler():
+            return NotImplemented
+        if self.calls is None:
+            self.calls = make_run(node, checks_values)
+        self.checks_values, self.touched_keys = False, None
+        try:
+            return self.calls.perform(words)
+        finally:
+            self.checks_values, self.touched_keys = checks_values, touched_keys
 
     def confirm_no_expiry(self, key, /):
         """The running handler has said that this key is not to expire, so it needs no warning."""
@@ -958,6 +983,7 @@ cdef class DigestedRow:
     cdef readonly object failure
     cdef readonly object stats
     cdef readonly bint is_built_in
+    cdef readonly bint write
     cdef object run
     cdef KeyTracker tracker
     cdef Keyspace data
@@ -968,6 +994,7 @@ cdef class DigestedRow:
         self.failure = row.failure
         self.stats = row.stats
         self.is_built_in = row.is_built_in
+        self.write = True
         self.run = row.function
         self.tracker = tracker
         self.data = data
@@ -1024,6 +1051,8 @@ cdef class ReadHandler:
             return self.run(node, words)
         finally:
             tracker.handler = outer
+            if outer is None:
+                tracker.calls = None
             key = tracker.unlock(self.data)
             if key is not _nothing:
                 raise RuntimeError(

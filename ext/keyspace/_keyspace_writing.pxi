@@ -273,7 +273,8 @@ cdef class WriteHandler:
         cdef u64 changes = 0
         cdef StoredContainers stored = self.tracker.stored
         cdef dict touched = self.tracker.touched_keys
-        self.tracker.touched_keys = None
+        cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
+        self.tracker.touched_keys = self.tracker.calls = None
         if self.tracker.dropped_expiries is not None:
             self.check_expiries()
         refusal = None
@@ -291,9 +292,9 @@ cdef class WriteHandler:
                 changes = changed_keys(touched, stored, self.data, self.deadlines)
                 self.outcome.word += changes
             stored.words = None
-            if changes and refusal is not None:
+            if (changes or has_written) and refusal is not None:
                 self.checker.note_kept_changes(refusal)
-        return changes != 0
+        return changes != 0 or has_written
 
     cdef int check_expiries(self) except -1:
         """Warn if an assignment has removed a deadline, and the handler has set no new one."""

@@ -17,6 +17,7 @@ redis-server, whose error messages we use.
 import json
 from collections import deque
 from collections.abc import Mapping, Sequence, Set
+from decimal import Decimal
 
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException, ReplyError
 from pyraft_fast.protocol.replies import (

@@ -63,6 +63,13 @@ cdef str maker(Out* out):
     return "handler" if out.source == NULL else f"handler {(<object> out.source).name!r}"
 
 
+cdef int put_unsendable(Out* out, str text) except -1:
+    """The error in place of an answer. The caller of a write must not take it for a refusal."""
+    if out.source != NULL and getattr(<object> out.source, "write", False):
+        text += "; the write has happened"
+    return put_line(out, 45, text.encode("utf-8", "backslashreplace"))
+
+
 cdef inline char* reserve(Out* out, Py_ssize_t size) except NULL:
     if size <= out.capacity - out.used:
         return out.data + out.used
@@ -332,10 +339,12 @@ cdef int put_container(Out* out, object value, int depth) except -1:
         return put_tuple(out, 126 if out.proto >= 3 else 42, tuple(value), depth)
     if isinstance(value, Sequence):
         return put_tuple(out, 42, tuple(value), depth)
+    if isinstance(value, Decimal):
+        return put_text(out, str(value))
     if hasattr(value, "json") and not isinstance(value, type):
         return put_json(out, value)
     text = f"ERR {maker(out)} returned a {kind.__name__}, which has no RESP form"
-    return put_line(out, 45, text.encode("utf-8", "backslashreplace"))
+    return put_unsendable(out, text)
 
 
 cdef int put_pairs(Out* out, list flat, int depth) except -1:
@@ -370,7 +379,7 @@ cdef int put_whole(Out* out, object value) except -1:
         text = f"ERR a reply has at most {REPLY_BYTES_MAX} bytes"
         if out.source != NULL:
             text += f", and that of {(<object> out.source).name!r} is longer"
-    return put_line(out, 45, text.encode("utf-8", "backslashreplace"))
+    return put_unsendable(out, text)
 
 
 cdef int extend(bytearray target, const char* data, Py_ssize_t size) except -1:
@@ -443,9 +452,9 @@ cpdef begin_array(bytearray out, Py_ssize_t count):
 cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     """Append the reply for a value to `out`, in RESP `proto` (2 or 3).
 
-    None becomes nil, True becomes OK, and False becomes 0. str and bytes become bulk strings.
-    Lists, sets, dicts, exceptions and the types in `protocol.replies` have their own forms. An
-    object with a `json` attribute is sent as JSON of its public fields.
+    None becomes nil, True becomes OK, and False becomes 0. str, bytes and Decimal become bulk
+    strings. Lists, sets, dicts, exceptions and the types in `protocol.replies` have their own
+    forms. An object with a `json` attribute is sent as JSON of its public fields.
 
     A value that is unsupported, fails to encode or is too long becomes an error that names the
     handler, `source.name`. Raises BufferError if a view of `out` exists.

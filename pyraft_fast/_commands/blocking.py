@@ -23,7 +23,7 @@ from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
 
-Own = Callable[[Any, Any], Any]
+Own = Callable[..., Any]
 Room = Callable[[Any, Any], int]
 HandlerT = TypeVar("HandlerT", bound=Own)
 SECONDS_MAX: Final = 2**63 / 1000

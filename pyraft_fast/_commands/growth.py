@@ -11,6 +11,7 @@ Older levels lack that. There a script may run only if its text shows that nothi
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Final, TypeVar
 
 from pyraft_fast._commands.spec import SPECS, WRITE, CommandSpec, mark
@@ -18,7 +19,7 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Handler, Words, option
 
-HandlerT = TypeVar("HandlerT", bound=Handler)
+HandlerT = TypeVar("HandlerT", bound=Callable[..., object])
 MEMORY_IS_FULL: Final = "memory is full"
 _CALL: Final = re.compile(r"\bp?call\b")
 _NAMED: Final = re.compile(r"\bredis\.p?call\s*\(\s*(['\"])([\w.]+)\1")

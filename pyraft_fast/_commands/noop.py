@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
+from pyraft_fast._commands.handlers.signatures import taking_words
 from pyraft_fast._commands.spec import mark
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Handler, Words
 
-Own = Callable[[Any, Any], Any]  # a user's handler, which usually annotates its words as list[str]
+Own = Callable[..., Any]  # a user's handler, which takes words or has a signature of its own
 HandlerT = TypeVar("HandlerT", bound=Own)
 
 # An answer for a built-in write whose only effect is on this node's clients. It tells the node to
@@ -31,7 +32,7 @@ def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
     """
 
     def decorate(handler: HandlerT) -> HandlerT:
-        mark(handler, idle=answer)
+        mark(handler, idle=taking_words(answer))
         return handler
 
     return decorate

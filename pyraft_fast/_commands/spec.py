@@ -154,8 +154,10 @@ class CommandSpec:
     # A program's commands
     alias_of: str = ""  # the built-in command that it is another name for
     is_wrapper: bool = False  # `functools.wraps` a built-in handler, and is bound like one
+    is_typed: bool = False  # it takes its arguments one by one; see `handlers.signatures`
+    adapts: Callable[..., Any] | None = None  # such a function, which it calls with its words
     machine: str = ""  # the typed machine that it belongs to, whose name counts as its key
-    in_callers_database: bool | None = None  # None if it has not said; see `handler_databases`
+    in_callers_database: bool | None = None  # None if it has not said; see `handlers.databases`
     stated: DeclaredVersion | None = None  # see `versions`
     codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores
@@ -298,7 +300,7 @@ def not_in_groups(words: Words) -> str:
     return f"{str(words[0]).upper()} is not allowed in cluster mode"
 
 
-def mark(function: Callable[..., object], **fields: Any) -> None:
+def mark(function: Callable[..., object], /, **fields: Any) -> None:
     """Set fields of the spec that a handler will get in a table. Wrappers do not inherit them.
 
     Raises TypeError if it is unhashable or does not support weak references.
@@ -355,7 +357,11 @@ def spec_for(
             "A handler of this program.",
             "" if kind == LOCAL else kind,
         )
-    fields |= _documented(name, function)
+    fields |= _documented(name, own.adapts or function)
+    if own.adapts is not None:
+        fields["syntax"] = own.syntax
+        if own.keys != NO_KEYS:
+            fields["keys"] = own.keys
     if not own.machine and declared(inspect.unwrap(function)).name:
         fields |= {"source": Source.BUILT_IN, "is_wrapper": True}
     if ours is None and not own.machine and fields.get("keys", NO_KEYS) == NO_KEYS:

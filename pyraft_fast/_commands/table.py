@@ -15,6 +15,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
+from pyraft_fast._commands.handlers.signatures import entry_of
 from pyraft_fast._commands.spec import LOCAL, READ, SPECS, WRITE, CommandSpec, declared, spec_for
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.syntax import ANY
@@ -65,6 +66,18 @@ class HandlerEntry(list[Any]):
         self._changed()
 
 
+def checked_entry(name: str, entry: Any) -> Any:
+    """The entry that a table keeps. A decorated function stands for its own. Raises TypeError."""
+    _check_name(name)
+    if callable(entry) and declared(entry).is_typed:
+        if name in CALLBACKS:
+            raise TypeError(f"{name!r} is the name of a callback, so no handler can have it")
+        _check_runs(f"handler {name!r}", entry)
+        entry = entry_of(entry)
+    check_entry(name, entry)
+    return entry
+
+
 def check_entry(name: str, entry: Any) -> None:
     """Raise TypeError, saying what is expected, unless `entry` is a handler or callback entry."""
     if name in CALLBACKS:
@@ -88,6 +101,10 @@ def check_entry(name: str, entry: Any) -> None:
             f"'a', not {entry!r}"
         )
     function, flags, least, most = entry
+    if declared(function).is_typed:
+        raise TypeError(
+            f"handler {name!r} has a decorator that makes its entry: assign the function itself"
+        )
     if "a" in flags and set(flags) & _LOGGED:
         raise TypeError(
             f"handler {name!r} has flags {flags!r}: 'a' runs on this node alone, 'w' and 'e' on all"
@@ -132,8 +149,7 @@ class HandlerDict(dict[str, Any]):
         self.update(entries)
 
     def __setitem__(self, name: str, entry: Any) -> None:
-        _check_name(name)
-        check_entry(name, entry)
+        entry = checked_entry(name, entry)
         if name not in CALLBACKS:
             entry = HandlerEntry(entry, self._changed)
         super().__setitem__(name, entry)

@@ -17,9 +17,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
+from pyraft_fast._commands.handlers.signatures import taking_words
 from pyraft_fast._commands.spec import DeclaredVersion, mark
 
-Own = Callable[[Any, Any], Any]  # a user's handler
+Own = Callable[..., Any]  # a user's handler
 HandlerT = TypeVar("HandlerT", bound=Own)
 
 
@@ -39,6 +40,7 @@ def version(
                 f"earlier versions are a dict of numbers below {number} and functions, not "
                 f"{old!r}: {function!r}"
             )
+        functions[old] = taking_words(function)
 
     def decorate(handler: HandlerT) -> HandlerT:
         mark(handler, stated=DeclaredVersion(number, functions))

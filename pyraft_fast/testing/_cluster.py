@@ -12,11 +12,13 @@ import os
 import tempfile
 import threading
 import warnings
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final, TypeVar
 
 from pyraft_fast._calling.methods import Ask, Calls
+from pyraft_fast._commands.handlers.calls import words_of
+from pyraft_fast._commands.handlers.signatures import Handlers, table_of
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._native import _entry
 from pyraft_fast._server.memory.expiry import LATE_MS, Expiry
@@ -46,7 +48,7 @@ from pyraft_fast.testing._nodes import become, handlers_of, stand_in
 from pyraft_fast.testing._programs import NotFound, ProgramCode
 from pyraft_fast.testing._replay import play
 from pyraft_fast.testing._replica import InProcessReplica
-from pyraft_fast.testing._replies import Reply, warn_if_unsendable
+from pyraft_fast.testing._replies import Reply, as_received, warn_if_unsendable
 from pyraft_fast.testing._report import Differs, text_of
 from pyraft_fast.testing._timeline import BEGINNING, Timeline
 
@@ -65,12 +67,12 @@ class NotCompared(UserWarning):
 class Cluster:
     """Runs a program's commands on several nodes in one process.
 
-    `handlers` is a handler table. Machines that are not listed here are added on first use, as in
-    `cluster[Orders]`.
+    `handlers` is a list of decorated functions, or a handler table. Machines that are not listed
+    here are added on first use, as in `cluster[Orders]`.
     """
 
     def __init__(
-        self, *machines: type[Machine], nodes: int = 3, handlers: Mapping[str, Any] | None = None
+        self, *machines: type[Machine], nodes: int = 3, handlers: Handlers | None = None
     ) -> None:
         stop_script()
         if nodes < 1:
@@ -85,7 +87,7 @@ class Cluster:
         self._snapshot = Checkpoint()  # the newest
         self._held: dict[RaftNode, int] = {}  # nodes that the test has, which outlive restarts
         self._restores: list[Callable[[], None]] = []  # of the nodes that were replaced
-        self._program.update(handlers or {})
+        self._program.update(table_of(handlers or ()))
         for kind in machines:
             self._program.add(kind)
         self._replicas = [self._start(number, Checkpoint()) for number in self._group.numbers]
@@ -126,6 +128,14 @@ class Cluster:
         The result has `done()` and `get()`. `get()` advances the clock until the reply is ready.
         """
         return Later(self)
+
+    def send(self, *words: Any) -> Any:
+        """Run a command as `Client.command` does, and return its answer or raise its error.
+
+        The handler gets text, even for a number, and the answer is the one that a client reads.
+        """
+        __tracebackhide__ = True
+        return as_received(words[0], answer_of(self._submit(words_of(words))))
 
     def command(self, *words: Any) -> Any:
         """Run a command as `node.request` does, and return its answer or raise its error.

@@ -7,7 +7,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMappin
 from functools import cache
 from typing import Any, NamedTuple, TypeAlias
 
-from pyraft_fast._commands.table import CALLBACKS, check_entry
+from pyraft_fast._commands.handlers.signatures import adapted
+from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.table import CALLBACKS, checked_entry
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.node import RaftNode
@@ -53,6 +55,12 @@ def built_in() -> dict[str, Any]:
     return {name: worker.get_handler(name) for name in worker.names()}
 
 
+def _as_written(entry: Any) -> Any:
+    """A decorated function gets a new entry each time that it is added."""
+    function = declared(entry[0]).adapts if isinstance(entry, list) else None
+    return function or entry
+
+
 class BuiltIn(Worker):
     """A worker that shares the built-in entries. Building them takes longer than most tests."""
 
@@ -85,7 +93,7 @@ class ProgramCode(MutableMapping[str, Any]):
         """Where another process can import everything from. Raises NotFound."""
         machines = [place_of(kind) for kind in self.machines]
         handlers = [
-            (name, place_of(function), flags, least, most)
+            (name, place_of(declared(function).adapts or function), flags, least, most)
             for name, (function, flags, least, most) in self._commands()
         ]
         return machines, handlers
@@ -101,7 +109,7 @@ class ProgramCode(MutableMapping[str, Any]):
         for module, file, name in machines:
             program.add(load(module, file, name))
         for handler, (module, file, name), *rest in handlers:
-            program[handler] = [load(module, file, name), *rest]
+            program[handler] = [adapted(load(module, file, name)), *rest]
         return program
 
     def install(self, node: RaftNode) -> None:
@@ -134,12 +142,13 @@ class ProgramCode(MutableMapping[str, Any]):
 
     def __setitem__(self, name: str, entry: Any) -> None:
         known = self._entries.get(name)
-        if known is not None and known != entry and self._is_used and self._is_used(name):
+        entry = checked_entry(name, entry)
+        is_changed = known is not None and _as_written(known) != _as_written(entry)
+        if is_changed and self._is_used and self._is_used(name):
             raise ConfigError(
                 f"the log of this test has {name!r} as it was before: try another handler in a "
                 "test of its own"
             )
-        check_entry(name, entry)
         for node in self._nodes:
             node.worker.handler[name] = entry
         self._entries[name] = entry

@@ -7,14 +7,26 @@ import math
 import re
 import warnings
 from collections.abc import Generator, Sequence
+from types import SimpleNamespace
 from typing import Any, Final, Protocol
 
+from pyraft_fast._calling.answers import decode_resp
+from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.clients.waiters import Waiter
+from pyraft_fast.errors import ReplyError
 from pyraft_fast.future import Future
 
 UNSENDABLE: Final = re.compile(rb"returned an? (\w+), which has no RESP form")
+
+
+def as_received(command: object, answer: object) -> Any:
+    """An answer after its way through RESP3. Raises CommandError if it cannot be sent."""
+    received = decode_resp(encode(answer, 3, SimpleNamespace(name=command)))
+    if isinstance(received, ReplyError):
+        raise failure_of(received, OURS)
+    return received
 
 
 def warn_if_unsendable(command: object, answer: object) -> None:

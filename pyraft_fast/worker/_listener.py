@@ -183,7 +183,7 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
                 continue
             spec = worker.table.resolve(str(words[0]))
             if isinstance(pio, resp_io):
-                pio.source = spec
+                pio.source = None if spec is None else signature_of(spec)
             if not users.are_current.wait(_READ_SECONDS):
                 pio.write(Loading("the node has not caught up with its cluster; try again soon"))
                 continue

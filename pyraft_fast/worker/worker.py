@@ -76,11 +76,11 @@ class Worker:
 
     def get_handler(self, name: str) -> Any:
         """The entry for a lower case name, or None."""
-        return self.handler.get(name)
+        return self._handler.get(name)
 
     def callbacks(self, name: str) -> list[Callable[..., Any]]:
         """The functions registered for a callback such as `on_leader`."""
-        entry = self.handler.get(name)
+        entry = self._handler.get(name)
         if entry is None or name not in CALLBACKS:
             return []
         items = entry if isinstance(entry, (list, tuple)) else [entry]
@@ -191,7 +191,7 @@ class MergedWorker(Worker):
 
     def get_handler(self, name: str) -> Any:
         """The entry for a lower case name: the user's own, else the first merged worker's."""
-        entry = self.handler.get(name)
+        entry = self._handler.get(name)
         if entry is not None:
             return entry
         for worker in self.worker_list:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import re
 import shutil
@@ -14,7 +15,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually, free_port, with_ports
+from pyraft_fast.client import Client
+from tests.e2e.cluster import (
+    ROOT,
+    WAIT_SECONDS,
+    Cluster,
+    connect,
+    eventually,
+    free_port,
+    with_ports,
+)
 from tests.e2e.command_line import Dev, command, web_ports
 from tests.support.manual import DOCS
 
@@ -103,6 +113,33 @@ def test_a_guide_prints_what_it_shows(page: str, reader: Reader) -> None:
     assert any(step["session"] for step in steps), "the page shows no output"
     for step in steps:
         reader.follow(step)
+
+
+def test_a_handler_is_rolled_out_and_back_as_its_page_says(tmp_path: Path) -> None:
+    steps = re.finditer(SAVE, (DOCS / "handlers.md").read_text(), re.DOTALL)
+    files = {step["name"]: step["text"] for step in steps}
+    old, new = files["visits.py"], files["visits_2.py"]
+    last = new.replace(", earlier={1: visit_1}", "")
+    program, counts = tmp_path / "visits.py", itertools.count(1)
+    program.write_text(old)
+    cluster = Cluster(tmp_path, 3, [str(program)])
+
+    def version_in_force() -> int:
+        client.command("DEL", "ranking")
+        assert client.command("VISIT", "home") == next(counts)
+        return 1 + client.command("EXISTS", "ranking")
+
+    try:
+        with Client([node.addr for node in cluster.start().nodes]) as client:
+            for text, versions in ((new, "112"), (old, "111"), (new, "112"), (last, "222")):
+                program.write_text(text)
+                for node, version in zip(cluster.nodes, map(int, versions), strict=True):
+                    assert node.stop() == 0
+                    node.start()
+                    cluster.wait_ready()
+                    eventually(lambda version=version: version_in_force() == version)
+    finally:
+        cluster.cleanup()
 
 
 @pytest.mark.long

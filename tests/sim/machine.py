@@ -30,6 +30,7 @@ from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._storage import snapshot as snapshot_module
 from pyraft_fast.errors import StorageError
 from pyraft_fast.machines._machines import Machines
+from pyraft_fast.node import RaftNode
 from tests import SHIPPED_SIZES
 from tests.sim import seats
 from tests.sim.disk import FakeDisk, Trap
@@ -86,6 +87,7 @@ class SimHost:
         self.machine.simulation.diverging.said(self.machine, msg)
 
     log_warn = log_error = log_info
+    call = RaftNode.call
 
     def fail(self, text: str, status: int) -> None:
         self.machine.failed(text)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.handler_databases import callers_database
+from pyraft_fast._commands.handlers.databases import callers_database
 from pyraft_fast._commands.versions import version
+from pyraft_fast.raft import Key, write_handler
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 
@@ -34,13 +35,22 @@ def draw(node: Any, words: Any) -> None:
     node.data.setdefault("drawn", {})[words[1]] = str(node.random.getrandbits(48))
 
 
+@write_handler
+def rank(node: Any, key: Key, amount: int) -> list[Any]:
+    """A command of every version that mixes calls with direct changes."""
+    node.call("zincrby", key, amount, node.call("spop", "bag") or node.random.randrange(9))
+    node.call("pexpire", key, 400)
+    node.data["top"] = node.call("zscan", key, 0)
+    return node.data["top"]
+
+
 HANDLERS = (
     {"own": first},
     {"own": second},
     {"own": changed, "new": first},
     {"new": changed},
 )
-COMMON_HANDLERS = {"draw": draw}
+COMMON_HANDLERS = {"draw": draw, "rank": rank}
 PROGRAMS = range(len(HANDLERS))
 WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers
 
@@ -61,5 +71,5 @@ def new_worker(program: int) -> Any:
     """The same for a node that adds commands of its own."""
     worker = MergedWorker(None, BuiltIn())
     for name, function in {**HANDLERS[program], **COMMON_HANDLERS}.items():
-        worker.handler[name] = [function, "we", 1, 1]
+        worker.handler[name] = function if function is rank else [function, "we", 1, 1]
     return worker

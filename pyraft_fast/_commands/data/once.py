@@ -30,6 +30,7 @@ import sys
 import zlib
 from collections.abc import Callable, Hashable
 from functools import partial
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.blocking import Wait
@@ -71,6 +72,7 @@ WAITED_MS: Final = 10_000  # time allowed for a blocked write to reach the log o
 CHECK_BYTES: Final = 8 * MIB  # check the total size after storing this many bytes of answers
 SPELLINGS_MAX: Final = 4096  # size of the cache of command names
 DETAILS_MAX: Final = 1024  # sessions for which the details of an exception are kept
+_SOURCE: Final = SimpleNamespace(name=NAME, write=True)  # of an answer that cannot be encoded
 
 
 class NumberedWrite:
@@ -319,7 +321,7 @@ def _encoded(value: object) -> bytes:
     if type(value) is dict and len(value) == 1 and "bypass" in value:
         raw = value["bypass"]
         return bytes(raw) if isinstance(raw, (bytes, bytearray)) else str(raw).encode()
-    return encode(value, 3)
+    return encode(value, 3, _SOURCE)
 
 
 def again(wait: Wait, words: Words, now_ms: int) -> Wait:

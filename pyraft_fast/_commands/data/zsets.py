@@ -69,7 +69,12 @@ def do_zadd(context: Context, words: Words) -> int | float | None:
     score = number(words[2])
     value = zset_or_view(store.edit(key, words, SortedSet))
     if value is None:
-        value = store.data[key] = SortedSet()
+        value = SortedSet()
+        if store.level >= rules.WHOLE_ZADD:
+            value.add(words[3], score)  # raises if a program has passed something other than text
+            store.data[key] = value
+            return 1
+        store.data[key] = value
     return 1 if value.add(words[3], score) else 0
 
 

@@ -10,9 +10,9 @@ from typing import Final
 
 from pyraft_fast._commands.lua import functions, scripts
 from pyraft_fast._commands.lua.functions import do_function
-from pyraft_fast._commands.lua.script_run import ROWS
+from pyraft_fast._commands.lua.script_run import ROWS, ScriptRow, ScriptRun
 
-__all__ = ["MODULES", "do_function", "is_callable_from_script"]
+__all__ = ["MODULES", "ScriptRow", "ScriptRun", "do_function", "is_callable_from_script"]
 
 MODULES: Final = scripts, functions  # each has its `COMMANDS`
 

@@ -39,7 +39,8 @@ def handed_out(value: object) -> object:
         return value if type(value) is Unshared else copied(value)
     except Exception as error:  # raised by a program's class, or for a list that contains itself
         kind = type(value).__name__
-        return CommandError(f"a {kind} cannot be handed out: {type(error).__name__}: {error}")
+        why = f"{type(error).__name__}: {error}"
+        return CommandError(f"the command ran, but a {kind} cannot be handed out: {why}")
 
 
 def copy_other(value: Any) -> Any:

@@ -38,7 +38,11 @@ TUPLE_ARGUMENT: Final = (
 )
 INNER_WRITE: Final = (
     "sent the write {0!r} to its own node, which refused it. In a handler with the flags 'we', "
-    "write node.get_handler_func({0!r})(node, [{0!r}, ...])"
+    "write node.call({0!r}, ...)"
+)
+NUMERIC_NAME: Final = (
+    "passed a number to {0!r} as a key, field or member. Clients send text, and 7 is not the same "
+    "name as '7'. Write node.call({0!r}, ...), which sends numbers as text"
 )
 MACHINES_INNER_WRITE: Final = (
     "sent {0!r} from a machine's write, and the node refused it: " + MACHINE_ADVICE

@@ -51,3 +51,4 @@ HASHED_FILLS: Final = 7  # an entry that stores a default names the old value by
 UNUSABLE_BOUNDS: Final = 8  # in a write that a handler calls, indexes ignore no bound
 HASHED_REPEATS: Final = 8  # RAFT.ONCE repeats an answer only for the command that got it
 SCRIPT_BUDGETS: Final = 8  # a script's limits grow with the data that it finds; stops are recorded
+WHOLE_ZADD: Final = 8  # a ZADD that refuses its only member leaves no empty key

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 
 from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
-from pyraft_fast._commands.handler_databases import in_database
+from pyraft_fast._commands.handlers.databases import in_database
 from pyraft_fast._commands.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
 from pyraft_fast._commands.state import agreement
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned

@@ -60,6 +60,8 @@ def _replay(node: Any, path: str) -> None:
                 if function is None:
                     raise CommandError("this program has no such command")
                 is_built_in = getattr(SPECS.get(words[0].lower()), "function", None) is function
-                (function if is_built_in else writing(function, node.store))(node, words)
+                if not is_built_in:
+                    function = writing(function, node.store, words[0].lower())
+                function(node, words)
         except Exception as error:  # pyraft logs failing commands too
             node.log_warn(f"entry {index} of pyraft's log, {words[0]!r:.100}, failed: {error}")

@@ -1,4 +1,4 @@
-"""A node with the logic of `workloads.SCRIPT` twice: as a plain handler, and as a machine."""
+"""A node with the logic of the scripts in `workloads`, as handlers and as a machine."""
 
 from __future__ import annotations
 
@@ -17,6 +17,19 @@ def charge(node: Any, words: list[str]) -> int:
     return used
 
 
+@raft.write_handler
+def allow(node: raft.RaftNode, key: raft.Key, limit: int, window_ms: int) -> int:
+    """Counts a request and returns 1, or returns 0 if the window is full."""
+    now_ms = round(node.now() * 1000)
+    node.call("zremrangebyscore", key, 0, now_ms - window_ms)
+    count = node.call("zcard", key)
+    if count >= limit:
+        return 0
+    node.call("zadd", key, now_ms, f"{now_ms}:{count}")
+    node.call("pexpire", key, window_ms)
+    return 1
+
+
 class Quota(Machine):
     """Provides QUOTA.CHARGE."""
 
@@ -33,7 +46,7 @@ class Quota(Machine):
 
 def main() -> int:
     """Run the node until it is stopped."""
-    node = raft.make_default_node(machines=[Quota])
+    node = raft.make_default_node(machines=[Quota], handlers=[allow])
     node.worker.handler["charge"] = [charge, "we", 2, 2]
     return node.run()
 

@@ -45,8 +45,8 @@ def _rates(session: Session, names: Sequence[str], rows: dict[str, Workload]) ->
 
 
 def _load(workload: Workload, server: Server, seconds: float, rate: float = 0) -> Run:
-    if isinstance(server, Redis) and workload.name in workloads.PYTHON_COMMANDS:
-        workload = dataclasses.replace(workload, name="Lua script")
+    if isinstance(server, Redis) and workload.name in workloads.TWINS:
+        workload = dataclasses.replace(workload, name=workloads.TWINS[workload.name])
     server.prepare(workload)
     meter = CpuMeter(server.pids())
     run = server.load(workload, seconds, rate)
@@ -75,6 +75,10 @@ def _table(session: Session) -> None:
     )
     _rates(session, USUAL, rows | _three_loads(keys, "Lua script"))
     _rates(session, WITH_QUOTAS, _three_loads(keys, "Python handler"))
+
+
+def _limiter(session: Session) -> None:
+    _rates(session, WITH_QUOTAS, _both_depths(session.options.keys, "limiter with node.call"))
 
 
 def _program(session: Session) -> None:
@@ -193,6 +197,7 @@ def _memory(session: Session) -> None:
 
 SUITES: Final[dict[str, Callable[[Session], None]]] = {
     "table": _table,
+    "limiter": _limiter,
     "program": _program,
     "idle": lambda session: session.each(USUAL, experiments.idle),
     "million": lambda session: session.each(USUAL, experiments.many_keys),

@@ -24,7 +24,24 @@ SCRIPT: Final = (
 )
 SCRIPT_SHA: Final = hashlib.sha1(SCRIPT.encode(), usedforsecurity=False).hexdigest()
 CHARGE: Final = f"quota:{NUMBER} 3"  # the arguments of that script
-PYTHON_COMMANDS: Final = ("Python handler", "typed machine")  # the same logic; see `quota_node`
+LIMITER: Final = (
+    "local time = redis.call('TIME') "
+    "local now = time[1] * 1000 + math.floor(time[2] / 1000) "
+    "redis.call('ZREMRANGEBYSCORE', KEYS[1], 0, now - ARGV[2]) "
+    "local count = redis.call('ZCARD', KEYS[1]) "
+    "if count >= tonumber(ARGV[1]) then return 0 end "
+    "redis.call('ZADD', KEYS[1], now, now .. ':' .. count) "
+    "redis.call('PEXPIRE', KEYS[1], ARGV[2]) "
+    "return 1"
+)
+LIMITER_SHA: Final = hashlib.sha1(LIMITER.encode(), usedforsecurity=False).hexdigest()
+ALLOW: Final = f"window:{NUMBER} 1000 10000"  # the arguments of that script
+# The commands of `quota_node`, and the scripts that Valkey and Redis run in their place
+TWINS: Final = {
+    "Python handler": "Lua script",
+    "typed machine": "Lua script",
+    "limiter with node.call": "limiter in Lua",
+}
 
 
 class Request(NamedTuple):
@@ -55,6 +72,8 @@ REQUESTS: Final = {
     "PUBLISH": Request(f"PUBLISH news {VALUE}"),
     "Lua script": Request(f"EVALSHA {SCRIPT_SHA} 1 {CHARGE}", f'EVAL "{SCRIPT}" 1 {CHARGE}'),
     "Python handler": Request(f"CHARGE {CHARGE}", f"CHARGE {CHARGE}"),
+    "limiter in Lua": Request(f"EVALSHA {LIMITER_SHA} 1 {ALLOW}", f'EVAL "{LIMITER}" 1 {ALLOW}'),
+    "limiter with node.call": Request(f"ALLOW {ALLOW}", f"ALLOW {ALLOW}"),
     "typed machine": Request(f"QUOTA.CHARGE {CHARGE}", f"QUOTA.CHARGE {CHARGE}"),
     "SET and GET": Request(f"{SET}; GET key:{NUMBER}"),
 }

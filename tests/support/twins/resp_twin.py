@@ -12,6 +12,7 @@ import math
 import re
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence, Set
+from decimal import Decimal
 from typing import Any, ClassVar, NamedTuple
 
 from pyraft_fast._limits import (
@@ -415,6 +416,8 @@ def _encode_container(value: Any, way: Way, depth: int) -> bytes:
     marked = getattr(type(value), "__raft_list__", False) is True
     if isinstance(value, (Sequence, deque)) or marked:
         return _items("*", value, way, depth)
+    if isinstance(value, Decimal):
+        return _bulk(str(value))
     if hasattr(value, "json") and not isinstance(value, type):
         shown = {k: v for k, v in value.__dict__.items() if not k.startswith("_")}
         return _bulk(json.dumps(shown))

@@ -111,6 +111,7 @@ FIRST_CALLS: dict[str, Callable[[Any], object]] = {
     and node.read_log(node.index, None).get()[0]["cmd"] == ["incr", "n"],
     "get_peers": lambda node: [*node.get_peers()] == [*node.peers] == ["2", "3"],
     "get_pending_time": lambda node: node.get_pending_time() == 0,
+    "call": lambda node: node.call("incr", 7) == 1,
     "get_handler": lambda node: node.get_handler("get")[0] is node.get_handler_func("get"),
     "regist_worker": lambda node: node.regist_worker(2, Worker()) is None,
     "info_fields": lambda node: node.info_fields()["leader_nid"] == "1",

@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from pyraft_fast import RaftNode, raft
-from pyraft_fast._commands.handler_databases import NodeInDatabase
+from pyraft_fast._commands.handlers.databases import NodeInDatabase
 from pyraft_fast._server.upgrades.programs import meaning_of
 from pyraft_fast.client import Client
 from pyraft_fast.worker.idle import idle

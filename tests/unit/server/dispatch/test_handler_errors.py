@@ -48,6 +48,9 @@ ANSWERS: dict[str, tuple[Callable[[], Any], Any]] = {
 @pytest.mark.parametrize("name", ANSWERS)
 def test_an_answer_without_form_names_its_handler(tmp_path: Path, name: str, flags: str) -> None:
     make, want = ANSWERS[name]
+    if flags == "we" and name != "wrong":
+        remark = "; the write has happened"
+        want = want + remark if isinstance(want, str) else [want[0], want[1] + remark]
     with running(tmp_path, digests="all") as node, node.client() as client:
         node.worker.handler[name] = [lambda node, words: make(), flags, 0, 0]
         assert client.ask(name) == want
@@ -61,6 +64,10 @@ def test_a_read_between_writes_names_its_handler_in_an_encoding_error(tmp_path: 
         node.worker.handler["put"] = [lambda node, words: Thing(), "we", 0, 0]
         told = client.ask("SET k 1", "LOOK", "PUT", "GET k")
         assert [line.split("'")[1] for line in told[1:3]] == ["look", "put"]
+        assert [line.endswith("; the write has happened") for line in told[1:3]] == [False, True]
+        assert client.ask("MULTI", "PUT", "EXEC")[-1][0].endswith("the write has happened")
+        retried = client.ask(f"RAFT.ONCE session 1 {node.log.time_ms + 30_000} PUT")
+        assert retried.endswith("the write has happened")
         assert (told[0], told[3]) == ("OK", "1")
 
 
@@ -74,7 +81,7 @@ def test_a_no_op_write_names_its_handler_in_an_encoding_error(tmp_path: Path) ->
         client.ask("TAKE")  # the agreement on it clears the cache
         client.ask("TAKE")
         node.in_loop(lambda: setattr(rows(node)["TAKE"], "noop_score", 40))
-        assert client.ask("TAKE") == "-ERR handler 'take' returned a Thing, which has no RESP form"
+        assert client.ask("TAKE").startswith("-ERR handler 'take' returned a Thing, which has no")
 
 
 def rows(node: Any) -> Any:

@@ -115,8 +115,8 @@ def test_a_refused_inner_write_is_logged(node: RaftNode, caplog: Any, flags: str
     for _ in range(2):
         run(node, lambda: bool(node.request("rpush", "jobs", "a")), "order", flags)
     (warning,) = warnings(caplog)
-    assert "'order'" in warning and "node.get_handler_func('rpush')(node, ['rpush'," in warning
-    assert run(node, lambda: node.get_handler_func("rpush")(node, ["rpush", "jobs", "a"])) == 1
+    assert "'order'" in warning and "node.call('rpush', ...)" in warning
+    assert run(node, lambda: node.call("rpush", "jobs", "a")) == 1
 
 
 @pytest.mark.parametrize("order", [iter, reversed])
@@ -161,14 +161,14 @@ def test_a_program_that_forgets_to_start_its_node_is_reminded(tmp_path: Path, en
 
 def test_the_handlers_of_the_manual_work_without_warnings(node: RaftNode, caplog: Any) -> None:
     page, program = (ROOT / "docs/handlers.md").read_text(), {"raft": raft}
-    for block in re.findall(r"(?s)```python\n((?:def|@raft).*?)```", page):
+    for block in re.findall(r"(?s)```python\n(@raft.*?)```", page):
         exec(block, program)
     for name in ("transfer", "attempt", "order", "cas"):
-        node.worker.handler[name] = [program[name], "we", 1, 0]
+        node.worker.handler[name] = program[name]
     node.request("mset", "ann", "50", "bob", "0")
     assert [bool(node.request("transfer", "ann", to, "30")) for to in ("bbo", "bob")] == [0, 1]
     assert [node.request("attempt", "cem") for _ in range(2)] == [1, 2] and "cem" in node.ttl
-    assert node.request("order", "pen") == 1 and node.data["to-ship"] == ["pen"]
+    assert node.call("order", "cart", "pen", 3) == 1 and node.call("zscore", "cart", "pen") == 3
     assert [node.request("incr", "n") for _ in range(2)] == [1, 2]
     assert node.request("cas", "n", "2", "many") == "many"
     assert warnings(caplog) == []

@@ -76,6 +76,10 @@ class NodeInDatabase:
         """Like `RaftNode.propose`, in this database."""
         return self.outside.propose(cmd, worker_offset or -int(self.store.number), async_run)
 
+    def call(self, *words: Any) -> Any:
+        """Like `RaftNode.call`, in this database."""
+        return type(self.outside).call(self, *words)
+
     def request(self, *cmd: Any, **options: Any) -> Any:
         """Like `RaftNode.request`, in this database."""
         return type(self.outside).request(self, *cmd, **options)

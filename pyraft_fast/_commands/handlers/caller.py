@@ -1,0 +1,31 @@
+"""A handler as the gate sees it, when it uses `node.call`."""
+
+from __future__ import annotations
+
+from pyraft_fast._commands.gate import Caller, Signature
+from pyraft_fast._commands.words import Words, arity_error
+from pyraft_fast.errors import CommandError, RaftException
+
+
+class HandlerCaller(Caller):
+    """The user's permissions were checked for the handler itself, and do not apply inside it."""
+
+    def __init__(self, may_write: bool) -> None:
+        super().__init__(is_nested=True)
+        self.is_restricted = not may_write
+
+    def malformed(self, command: Signature | None, words: Words) -> RaftException:
+        if command is not None:
+            return arity_error(command.name)
+        return CommandError(
+            f"node.call cannot run {words[0][:40]!r} in a handler: it takes the built-in commands "
+            "on data. To run another handler, call its function"
+        )
+
+    def denial(self, command: Signature, words: Words) -> RaftException | None:
+        if not command.write:
+            return None
+        return CommandError(
+            f"a read handler cannot call {command.name!r}: make it a @raft.write_handler, or give "
+            "it the flags 'we'"
+        )

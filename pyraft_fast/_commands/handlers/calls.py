@@ -1,0 +1,65 @@
+"""`node.call` inside a handler, which takes the same way as a script's `redis.call`.
+
+The commands get nothing but text, so they do the same on every node and store only valid values.
+The checks of what a handler stores are therefore off while one runs (`KeyTracker.call`), and its
+words join the handler's outcome instead.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._commands.handlers.arguments import word_of
+from pyraft_fast._commands.handlers.caller import HandlerCaller
+from pyraft_fast._commands.lua.interface import ScriptRow, ScriptRun
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.words import text
+from pyraft_fast._limits import REPLY_BYTES_MAX
+from pyraft_fast._native._resp import ReplyParser, encode
+from pyraft_fast.errors import CommandError, RaftException
+
+_WRITER: Final = HandlerCaller(may_write=True)
+_READER: Final = HandlerCaller(may_write=False)
+
+
+def words_of(values: tuple[Any, ...]) -> list[str]:
+    """The arguments of `node.call` as a client's command. Raises CommandError."""
+    if not values:
+        raise CommandError("node.call needs the name of a command")
+    return [word_of(value) for value in values]
+
+
+def plain_reply(reply: object) -> object:
+    """A built-in command's reply as plain data, which share nothing with what is stored."""
+    kind = type(reply)
+    if kind is int or kind is str or reply is None or kind is bool or kind is float:
+        return reply
+    if isinstance(reply, list):
+        return [plain_reply(part) for part in reply]
+    if isinstance(reply, bytes):
+        return text(reply)
+    if isinstance(reply, RaftException):
+        raise reply
+    parser = ReplyParser(text=True, items_max=REPLY_BYTES_MAX)
+    parser.feed(encode(reply, 2))
+    parsed = parser.take()[0]
+    # A status becomes a plain str, which can be stored.
+    return "".join(parsed) if isinstance(parsed, str) else plain_reply(parsed)
+
+
+class HandlerRun(ScriptRun):
+    """The commands of one run of a handler. Handlers are trusted, so it counts no steps."""
+
+    def __init__(self, context: Context, may_write: bool) -> None:
+        super().__init__(context, may_write, None)
+        self._caller = _WRITER if may_write else _READER
+
+    def perform(self, values: tuple[Any, ...]) -> object:
+        """Run a command, and return its reply. Raises RaftException."""
+        words = words_of(values)
+        return plain_reply(self._run(self._admit(words), words))
+
+    def _check_permission(self, row: ScriptRow, words: list[str]) -> None:
+        verdict = self._gate.admit(self._caller if row.is_write else _WRITER, row.signature, words)
+        if verdict is not None:
+            raise verdict

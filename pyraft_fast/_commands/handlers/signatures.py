@@ -1,0 +1,229 @@
+"""`@write_handler` and `@read_handler`, which make a table entry from a function's signature.
+
+The decorators only mark the function. So other handlers can still call it, and our other decorators
+can stand above or below them. Its entry has an *adapter*, which takes `(node, words)`.
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+import zlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import fields
+from decimal import Decimal
+from functools import partial
+from inspect import Parameter
+from types import NoneType, SimpleNamespace, UnionType
+from typing import Annotated, Any, Final, TypeAlias, Union, get_args, get_origin, get_type_hints
+
+from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.handlers.arguments import Argument, TypedCall
+from pyraft_fast._commands.reach import reach_of
+from pyraft_fast._commands.spec import READ, SPECS, WRITE, HandlerT, declared, mark
+from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys
+from pyraft_fast._commands.words import Words
+
+KEY_MARK: Final = "the name of a key"
+Key: TypeAlias = Annotated[str, KEY_MARK]
+"""A `str` that names a key. Permissions and groups go by a handler's keys."""
+
+Function: TypeAlias = Callable[..., Any]
+Handlers: TypeAlias = Sequence[Function] | Mapping[str, Any]
+KINDS: Final = (str, bytes, int, float, Decimal)
+POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+
+
+def write_handler(function: HandlerT) -> HandlerT:
+    """Make a command of a function that changes data. It runs on every node.
+
+    Its first parameter is the node. The others are the command's arguments, each a `Key`, `str`,
+    `bytes`, `int`, `float` or `Decimal`. They may have defaults, and end with `*args`.
+    """
+    mark(function, kind=WRITE, is_typed=True)
+    return function
+
+
+def read_handler(function: HandlerT) -> HandlerT:
+    """Like `write_handler`, for a function that only reads. It runs on the node that is asked."""
+    mark(function, kind=READ, is_typed=True)
+    return function
+
+
+def table_of(handlers: Handlers) -> dict[str, Any]:
+    """The table for `handlers=`. In a list, each goes by its function's name. Raises TypeError."""
+    if isinstance(handlers, Mapping):
+        return dict(handlers)
+    table = {}
+    for function in handlers:
+        if not declared(function).is_typed:
+            raise TypeError(
+                f"{function!r} is not a handler: put @raft.write_handler or @raft.read_handler "
+                "above it, and above any decorators of your own"
+            )
+        name = function.__name__.lower()
+        if name in table or name in SPECS:
+            raise TypeError(
+                f"there is already a command {name!r}: rename the function, or choose its name "
+                f"with a dict, as in handlers={{'my_{name}': {function.__name__}}}"
+            )
+        table[name] = function
+    return table
+
+
+def entry_of(function: Function) -> list[Any]:
+    """The table entry of a decorated function, for the arguments of all its versions."""
+    adapter = adapted(function)
+    spec = declared(adapter)
+    earlier = () if spec.stated is None else spec.stated.earlier.values()
+    versions = [spec, *(declared(old) for old in earlier if declared(old).adapts)]
+    least = min(version.least for version in versions)
+    counts = [version.most for version in versions]
+    return [adapter, "we" if spec.logged else "r", least, 0 if ANY in counts else max(counts)]
+
+
+def adapted(function: Function) -> Function:
+    """The adapter of a decorated function. Any other is returned as it is. Raises TypeError."""
+    spec = declared(function)
+    if not spec.is_typed:
+        return function
+    signature = HandlerSignature(function)
+    run = TypedCall(function, signature.fixed, signature.more, signature.least).run
+
+    def adapter(node: Any, words: Words) -> object:
+        return run(node, words)
+
+    adapter.__name__ = function.__name__
+    adapter.__doc__ = function.__doc__
+    mark(adapter, **{field.name: getattr(spec, field.name) for field in fields(spec)})
+    mark(
+        adapter,
+        is_typed=False,
+        adapts=function,
+        least=signature.least,
+        most=len(signature.fixed) if signature.more is None else ANY,
+        keys=signature.keys(),
+        syntax=" ".join(signature.syntax),
+        codes=partial(_codes, function, signature.checksum()),
+    )
+    return adapter
+
+
+def taking_words(function: Function) -> Function:
+    """Like `adapted`, for an earlier version or an `idle` check, which may lack its decorator."""
+    if inspect.isfunction(function) and not declared(function).is_typed:
+        annotations = [parameter.annotation for parameter in _parameters_of(function)[1:2]]
+        if annotations and annotations[0] in (Key, "Key", "raft.Key"):
+            raise TypeError(
+                f"{function.__name__} does not take (node, words), so it needs "
+                "@raft.write_handler or @raft.read_handler too"
+            )
+    return adapted(function)
+
+
+def _codes(function: Function, checksum: int) -> tuple[int, int]:
+    """The fingerprints of a function, with what its source may not show: types and defaults."""
+    code, reach = fingerprint(function), reach_of(function)
+    if not reach:
+        return code, reach
+    return (code + checksum) % (2**32 - 1) + 1, (reach + checksum) % (2**32 - 1) + 1
+
+
+def _parameters_of(function: Function) -> list[Parameter]:
+    """The class of the node may be imported only for type checkers, so no name must be defined."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        signature = inspect.signature(function, annotation_format=Format.FORWARDREF)
+    else:
+        signature = inspect.signature(function)
+    return list(signature.parameters.values())
+
+
+def _is_required(parameter: Parameter) -> bool:
+    return parameter.default is Parameter.empty
+
+
+class HandlerSignature:
+    """The arguments of a decorated function. Raises TypeError if no command could have them."""
+
+    def __init__(self, function: Function) -> None:
+        self._function = function
+        self.fixed: list[Argument] = []
+        self.more: Argument | None = None
+        self.least = 0
+        self.syntax: list[str] = []
+        self._key_positions: list[int] = []
+        self._meanings: list[str] = []
+        parameters = _parameters_of(function)
+        if not parameters or parameters[0].kind not in POSITIONAL:
+            raise self._error("its first parameter must be the node")
+        for position, parameter in enumerate(parameters[1:], 1):
+            self._add(position, parameter)
+
+    def _add(self, position: int, parameter: Parameter) -> None:
+        name, default = parameter.name, parameter.default
+        if parameter.kind not in (*POSITIONAL, Parameter.VAR_POSITIONAL):
+            raise self._error(f"{name} is passed by keyword, but a command has only positions")
+        kind, is_key = self._type_of(parameter)
+        has_value = not (_is_required(parameter) or default is None)
+        if has_value and (is_key or not isinstance(default, KINDS)):
+            raise self._error(f"{name} cannot have the default {default!r}; use None")
+        if has_value and kind is str and not isinstance(default, str):
+            raise self._error(f"{name} would be a str; write {name}: {type(default).__name__}")
+        if is_key:
+            self._key_positions.append(position)
+        self._meanings.append(f"{kind.__name__} {is_key} {default if has_value else None!r}")
+        if parameter.kind is Parameter.VAR_POSITIONAL:
+            self.more = Argument(name, kind)
+            self.syntax.append(f"[{name} ...]")
+            return
+        self.fixed.append(Argument(name, kind))
+        if _is_required(parameter):
+            self.least += 1
+            self.syntax.append(name)
+        else:
+            self.syntax.append(f"[{name}]")
+
+    def _type_of(self, parameter: Parameter) -> tuple[type, bool]:
+        """One of `KINDS`, and whether it is a key."""
+        if parameter.annotation is Parameter.empty:
+            if parameter.name == "words" and parameter.kind in POSITIONAL:
+                raise self._error("it gets its arguments one by one, so name them, or write *words")
+            return str, False
+        holder = SimpleNamespace(__annotations__={"hint": parameter.annotation})
+        names = getattr(inspect.unwrap(self._function), "__globals__", {})
+        try:
+            hint = get_type_hints(holder, names, include_extras=True)["hint"]
+        except NameError as error:
+            raise self._error(f"the type of {parameter.name} must be imported: {error}") from None
+        if get_origin(hint) in (Union, UnionType):
+            choices = [choice for choice in get_args(hint) if choice is not NoneType]
+            hint = choices[0] if len(choices) == 1 else hint
+        if hint == Key:
+            return str, True
+        if hint not in KINDS:
+            raise self._error(
+                f"{parameter.name} must be a raft.Key, str, bytes, int, float or Decimal; for "
+                "other types, write a machine"
+            )
+        return hint, False
+
+    def keys(self) -> Keys:
+        """The keys as Redis describes them, which is what cluster clients understand."""
+        positions = self._key_positions
+        if not positions:
+            return NO_KEYS
+        first, last = positions[0], positions[-1]
+        is_open = last > len(self.fixed)
+        step = 1 if is_open or first == last else positions[1] - first
+        if positions != list(range(first, last + 1, step)):
+            raise self._error("its keys must be next to each other")
+        return Keys(first, -1 if is_open else last, step)
+
+    def checksum(self) -> int:
+        """Changes with any type or default."""
+        return zlib.crc32(ascii(self._meanings).encode())
+
+    def _error(self, problem: str) -> TypeError:
+        return TypeError(f"handler {self._function.__name__}: {problem}")
