@@ -18,6 +18,7 @@ from pyraft_fast._limits import ARGC_MAX
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.plain import to_json
 from pyraft_fast.machines._values.value_type import PREPARED
+from pyraft_fast.protocol._failures import with_details
 from pyraft_fast.protocol._plain import pack_plain, unpack_plain
 from pyraft_fast.protocol._tracing import traced
 from pyraft_fast.protocol.replies import NO_REPLY
@@ -47,13 +48,15 @@ def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
     return words[:-1] + arguments
 
 
-def pack_reply(value: Any, has_details: bool) -> Any:
+def pack_reply(value: Any, has_details: bool, shows_traceback: bool) -> Any:
     """The reply for an answer or an error."""
     if value is NO_REPLY:
         return value
     value = unwrap_once(value, has_details)
     if isinstance(value, RaftException):
-        return ReplyError(error_line(value)) if has_details else value
+        if not has_details:
+            return value
+        return with_details(ReplyError(error_line(value)), shows_traceback)
     try:
         return pack_plain(value)
     except (TypeError, ValueError, RecursionError) as error:

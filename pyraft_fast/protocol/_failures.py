@@ -96,14 +96,29 @@ class Failure(bytes):
         return failure
 
 
-def with_details(reply: Any) -> Any:
+def with_details(reply: Any, shows_traceback: bool) -> Any:
     """The reply for a connection that has asked for details."""
     details = ""
-    if isinstance(reply, RaftException):
+    if isinstance(reply, ReplyError) and reply.code == CODE:
+        details = str(reply)
+    elif isinstance(reply, RaftException):
         details = details_of(reply)
     elif type(reply) is dict and isinstance(reply.get("bypass"), Failure):
         details = reply["bypass"].details
-    return ReplyError(details) if details else reply
+    if not details:
+        return reply
+    return ReplyError(details if shows_traceback else _without_traceback(details))
+
+
+def _without_traceback(line: str) -> str:
+    """The node's paths and source lines are not for every user who may call a command."""
+    try:
+        details = msgspec.json.decode(line[len(CODE) :], type=Details)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):  # a script can return any error
+        return line
+    details.frames = []
+    details.traceback = ""
+    return f"{CODE} {msgspec.json.encode(details).decode()}"
 
 
 def details_of(error: RaftException, pack_object: ObjectCodec | None = None) -> str:

@@ -375,9 +375,9 @@ class Connection(Origin):
         if self.transport is None:
             return
         if self.is_packed:
-            value = pack_reply(value, self.wants_details and not self.caller.is_restricted)
-        elif self.wants_details and not self.caller.is_restricted:
-            value = with_details(value)
+            value = pack_reply(value, self.wants_details, not self.caller.is_restricted)
+        elif self.wants_details:
+            value = with_details(value, not self.caller.is_restricted)
         elif isinstance(value, Exception) and self._is_outage(value) and self.front.is_away():
             value = Loading(str(value))
         if type(value) is dict and len(value) == 1 and self._control(value, source):

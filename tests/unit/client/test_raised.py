@@ -186,10 +186,26 @@ def test_a_repeated_write_has_details_only_for_those_who_ask(node: Node) -> None
     assert node.store.databases.enter("sessions.answers").data["s"] == f"-{line}\r\n".encode()
 
 
-def test_a_restricted_user_gets_no_details(node: Node) -> None:
-    assert ask(node, ["ACL", "SETUSER", "ann", "on", ">pw", "+@all", "-flushall", "~*"]) == "OK"
-    reply = ask(node, ["AUTH", "ann", "pw"], DETAILS, ["raiser.look", "own"])
-    assert str(reply).startswith("ERR handler 'raiser.look' failed: Overdrawn")
+@pytest.mark.parametrize("command", ["look", "change"])
+@pytest.mark.parametrize("is_typed", [False, True])
+def test_a_restricted_user_gets_all_but_the_traceback(node: Node, command, is_typed) -> None:
+    assert ask(node, ["ACL", "SETUSER", "ann", "on", ">pw", "+@all", "-@admin", "~*"]) == "OK"
+
+    def raised(**login: str) -> Exception:
+        with (
+            Client(f"127.0.0.1:{node.engine.port}", **login) as client,
+            pytest.raises(Overdrawn) as caught,
+        ):
+            if is_typed:
+                getattr(client[Raiser], command)("own")
+            else:
+                client.command(f"raiser.{command}", "own")
+        return caught.value
+
+    full, restricted = raised(), raised(user="ann", password="pw")
+    assert (restricted.args, vars(restricted)) == (full.args, vars(full))
+    assert "raising.py" in str(full.__cause__)
+    assert restricted.__cause__ is None
 
 
 def test_without_details_the_class_is_found_by_its_name() -> None:
