@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.machines.levels import level_of
@@ -183,7 +184,7 @@ class MachineCommand:
                 self._check_count(version, words)
             if is_earlier and wanted:
                 self._check_fields(version, words)
-            preparation.run(words, bool(wanted))
+            with_loop(None, preparation.run, words, bool(wanted))
 
         def guarded(words: list[Any]) -> None:
             if words[0] is self.local_name:

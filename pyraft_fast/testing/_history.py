@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, unpinned
 from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._commands.state.store import Store
@@ -72,12 +73,12 @@ class History:
             self.ended = error  # meant for the test run, not for the handler
         return failure_of_handler(name, error)
 
-    def wrap_read(self, function: Handler) -> Handler:
+    def wrap_read(self, loop: object, function: Handler) -> Handler:
         """Make a read handler report its exceptions in the same way."""
 
         def read(node: Any, words: Words) -> Any:
             try:
-                return function(node, words)
+                return with_loop(loop, function, node, words)
             except RaftException:
                 raise
             except BaseException as error:
@@ -89,10 +90,13 @@ class History:
 class Recorder:
     """Reports the effects of one replica's commands to a history."""
 
-    def __init__(self, store: Store, history: History, where: str, number: int) -> None:
+    def __init__(
+        self, store: Store, history: History, where: str, number: int, loop: object
+    ) -> None:
         self._store = store
         self._history = history
         self._where = where
+        self._loop = loop
         self.number = number  # of the next command
 
     def watch(self, row: BoundCommand) -> Function:
@@ -117,7 +121,7 @@ class Recorder:
     def _run(self, row: BoundCommand, node: Any, words: list[Any]) -> Any:
         """Like `BoundCommand.perform`, with the history's report of an exception."""
         try:
-            return row.function(node, words)
+            return with_loop(self._loop, row.function, node, words)
         except RaftException as error:
             return error
         except BaseException as error:

@@ -172,10 +172,11 @@ class InProcessReplica(NodeService):
         )  # fmt: skip
         spawn: Any = partial(InMemoryConsensus, group, number, saved)
         super().__init__(node, node.settings, Callbacks(node), loop, spawn, system)
-        shard, recorder = self.shard, Recorder(node.store, history, where, saved.done)
+        shard, recorder = self.shard, Recorder(node.store, history, where, saved.done, loop)
         shard.applier.incarnation = number
         shard.applier.trace_with(Tracer(node.store, recorder))
-        shard.stage.failure, shard.rows.wrap_read = history.failure, history.wrap_read
+        shard.stage.failure = history.failure
+        shard.rows.wrap_read = partial(history.wrap_read, loop)
         shard.versions.is_lenient = True  # a test may change a variable that a handler reads
         node.machines.versions.is_driven = False  # see `Cluster._migrate`
         node.engine = SimulatedEngine(self, program)

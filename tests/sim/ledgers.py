@@ -19,6 +19,7 @@ from pyraft_fast import Index, Machine, Stored, Table, read, write
 from pyraft_fast.errors import RaftException
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import LOST, is_doubtful, is_refused
+from tests.sim.loop import running_process
 
 LIFETIME_SECONDS: Final = 0.03
 
@@ -53,7 +54,7 @@ class Ledger(Machine):
             self.wrong.append(f"{name} finds an index that differs from its table")
         self.count += 1
         self.trail += f"<{name}>"
-        at = asyncio.get_running_loop().time()
+        at = running_process().loop.time()
         booking = self.bookings[name] = kind(self.count, uuid4().hex, at, 0, *more)
         for other in newest:
             self.bookings[other].visits += 1

@@ -178,8 +178,15 @@ def _close(coroutine: Any) -> None:
     coroutine.close()
 
 
+def running_process() -> Any:
+    """The process whose callback is running. A machine's command sees no event loop."""
+    return World.running
+
+
 class World:
     """The clock and the scheduled events."""
+
+    running: Process | None = None
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -262,7 +269,7 @@ class World:
                     process.deferred.append(handle)
                     continue
                 if process is not running:
-                    running = self.current = process
+                    running = self.current = World.running = process
                     _set_running_loop(process.loop)
                 self.steps += 1
                 self.hash = (self.hash * 1000003 ^ hash(self.now) ^ process.number) & HASH_MASK
@@ -278,6 +285,7 @@ class World:
                     return True
         finally:
             _set_running_loop(None)
+            World.running = None
             self.current = self.harness
 
 

@@ -15,6 +15,7 @@ from pyraft_fast import Index, Leases, Machine, Timers, read, write
 from pyraft_fast.errors import RaftException
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_doubtful, is_refused
+from tests.sim.loop import running_process
 
 LEASE_SECONDS: Final = 0.3
 SLOW_SECONDS: Final = 0.3
@@ -56,7 +57,7 @@ class Office(Machine):
 
     @write
     def beat(self, seconds: float = 0) -> None:
-        asyncio.get_running_loop().process.take_time(seconds)
+        running_process().take_time(seconds)
         self.beats += 1
 
     @read
@@ -138,7 +139,7 @@ class Office(Machine):
 
     @write
     def misbehave(self, how: str, name: str) -> None:
-        process = asyncio.get_running_loop().process
+        process = running_process()
         self.done[name] = self.done.get(name, 0) + 1
         if how == "slow":
             process.take_time(SLOW_SECONDS)
@@ -152,7 +153,7 @@ class Office(Machine):
 
     @read
     def stumble(self) -> None:
-        asyncio.get_running_loop().process.machine.fail_in_call("crash")
+        running_process().machine.fail_in_call("crash")
 
     @write
     def misbehave_later(self, how: str, name: str, count: int) -> None:

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 
+from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.blocking import Wait, anything
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.computed import Executor, Interrupted, Result
@@ -70,8 +71,10 @@ class MachineExecutor(Executor):
     def begin(self, in_flight: list[Any]) -> None:
         self._transaction.thread = get_ident()
         self._in_flight.begin(in_flight)
+        running_loop.hidden.hide()
 
     def end(self) -> tuple[bool, int]:
+        running_loop.hidden.restore()
         self._watches_unknown = False
         return self._in_flight.end()
 

@@ -28,6 +28,7 @@ cdef class CommandRun:
     cdef ValueType form
     cdef public object answer, local_name, remote_name
     cdef object _call_in_context
+    cdef bint _needs_loop
     cdef public object wait
     cdef public bint may_wait
     cdef public object admit

@@ -6,6 +6,7 @@ exception at any earlier point leaves the state untouched.
 
 from __future__ import annotations
 
+from asyncio import _get_running_loop, _set_running_loop
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
@@ -13,12 +14,14 @@ from decimal import setcontext
 from itertools import chain, repeat
 from typing import Any, Final
 
+from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.copies import Unshared, copied
 from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS, TRUE_IN_UNIONS
 from pyraft_fast._commands.words import arity_error
 from pyraft_fast._legacy.machines.factories import word_lacks_varying
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
 from pyraft_fast.errors import CommandError, TryAgain
@@ -28,6 +31,8 @@ from pyraft_fast.machines._state.tables import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._tracing import TracedName, enter_trace
+
+logger = get_logger(__name__)
 
 new_context: Final = Context().copy  # an empty one, in a quarter of the constructor's time
 
@@ -108,6 +113,7 @@ class CommandRun:
         self.screen: GapScreen | None = None  # for writes prepared before a migration's switch
         self.is_tentative = False  # newer code runs the write again if it meets unknown fields
         self.has_met_unknown = False  # in the last write
+        self._needs_loop = False  # see `running_loop`
 
     def enter(self, name: Any) -> bool:
         """Call `admit`, unless its last verdict still holds."""
@@ -138,13 +144,20 @@ class CommandRun:
         """Call the method, in a context that is the same in every thread."""
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words, self.transaction.level)
+        loop = _get_running_loop()  # as in `running_loop.with_loop`, without its cost
+        shown = (loop or running_loop.hidden.loop) if self._needs_loop else None
         try:
+            if shown is not loop:
+                _set_running_loop(shown)
             value = new_context().run(self._call_in_context, words)
         except BaseException:
             if self.transaction.level >= LEVEL_MIN:
                 with suppress(CommandError):
                     self._check_bindings(self.bindings)
             raise
+        finally:
+            if shown is not loop:
+                _set_running_loop(loop)
         if not self.transaction.is_write:
             self._check_bindings(self.fields)
         waited = self.transaction.waited  # an `except` must not store half a write
@@ -187,10 +200,14 @@ class CommandRun:
             return value
         except NothingYet as nothing:
             return self.wait(words, nothing)
+        except RuntimeError as error:
+            if not self._grant_loop(error):
+                raise
         finally:
             transaction.is_open = False  # even if `end` cannot be called, the next command runs
             self.has_met_unknown = transaction.has_unknown
             transaction.end()
+        return self.write(node, words)
 
     def _check_bindings(self, bindings: list[Any]) -> None:
         """Raise CommandError after `cls.orders = []` or `vars(self).update(saved)`."""
@@ -218,9 +235,13 @@ class CommandRun:
             return NotImplemented if has_changes else value
         except NothingYet as nothing:
             return self.wait(words, nothing)
+        except RuntimeError as error:
+            if not self._grant_loop(error):
+                raise
         finally:
             transaction.is_open = False
             transaction.end()
+        return self.dry_run(words)
 
     def read(self, words: Any) -> Any:
         """Run the command as a read. What it does to its copies has no effect."""
@@ -237,8 +258,26 @@ class CommandRun:
             return self.answer(value)
         except NothingYet as nothing:
             return self.wait(words, nothing)
+        except RuntimeError as error:
+            if not self._grant_loop(error):
+                raise
         finally:
             transaction.end()
+        return self.read(words)
+
+    def _grant_loop(self, error: RuntimeError) -> bool:
+        """Whether the command has just asked for the loop that we hid. It gets that from now on."""
+        if self._needs_loop or error.args != ("no running event loop",):
+            return False
+        if _get_running_loop() is None and running_loop.hidden.loop is None:
+            return False
+        self._needs_loop = True
+        logger.warning(
+            "%s uses the node's event loop, which it lacks in a test or in another thread; start "
+            "that work in the caller, or in a leader task",
+            self.name,
+        )
+        return True
 
     def _hand_over(self, form: ValueType, holder: list[Any]) -> Any:
         """Give a caller in this process the very objects of the answer, if nobody else has them."""

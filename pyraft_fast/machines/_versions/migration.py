@@ -8,6 +8,7 @@ from decimal import Context, getcontext, localcontext
 from functools import cache, partial, wraps
 from typing import Any, Final
 
+from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._commands.state.databases import Databases
@@ -105,7 +106,7 @@ def _within(decimals: Context, function: Callable[[Any], Any]) -> Callable[[Any]
     @wraps(function)
     def run(value: Any) -> Any:
         with localcontext(decimals):
-            return function(value)
+            return with_loop(None, function, value)
 
     return run
 

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
 from pyraft_fast import Machine, write
 from pyraft_fast._limits import ANSWER_SECONDS_MAX
 from pyraft_fast.errors import TryAgain, Unavailable
 from tests.sim.cluster import Cluster
+from tests.sim.loop import running_process
 
 CALL_SECONDS = 0.003
 COUNT = 1500  # they take nearly twice the time limit
 
 
 def work(seconds=CALL_SECONDS):
-    asyncio.get_running_loop().process.take_time(seconds)
+    running_process().take_time(seconds)
 
 
 def book(node, words):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass, field
 from typing import Annotated
 
@@ -17,12 +16,13 @@ from pyraft_fast._server.stage.trials import CHILDREN_MAX
 from pyraft_fast._server.stage.watchdog import BUSY_SECONDS
 from pyraft_fast.machines._classes.timers import TimerTable
 from tests.sim.cluster import Cluster
+from tests.sim.loop import running_process
 from tests.sim.scenarios.proposals import Intercepted
 from tests.support.samples import sample
 
 
 def process():
-    return asyncio.get_running_loop().process
+    return running_process()
 
 
 def hang(name: str) -> str:

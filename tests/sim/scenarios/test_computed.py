@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import dataclasses
 import time
 from collections.abc import Callable, Iterator
@@ -19,13 +18,14 @@ from pyraft_fast.errors import CommandError, HandlerError, RaftException, Uncert
 from pyraft_fast.protocol._failures import RemoteTraceback
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
+from tests.sim.loop import running_process
 from tests.sim.scenarios.proposals import Intercepted
 
 RUNS: list[tuple[str, str]] = []  # the command, and the node that ran it
 
 
 def ran(name: str) -> None:
-    RUNS.append((name, asyncio.get_running_loop().process.machine.nid))
+    RUNS.append((name, running_process().machine.nid))
 
 
 @dataclasses.dataclass
@@ -166,7 +166,7 @@ class Odd(Machine):
     @write
     def add(self) -> int:
         self.count += 1
-        return asyncio.get_running_loop().process.machine.host.sync[Odd].get()
+        return running_process().machine.host.sync[Odd].get()
 
     @write(waits=True)
     def take(self) -> None:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from pyraft_fast import Machine, write
 from tests.sim.cluster import Cluster
+from tests.sim.loop import running_process
 
 
 class Counter(Machine):
@@ -17,7 +16,7 @@ class Counter(Machine):
 
 
 def stamp(node, words):
-    node.data["stamp"] = asyncio.get_running_loop().process.machine.nid
+    node.data["stamp"] = running_process().machine.nid
 
 
 def add_stamp(node):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import sys
 from dataclasses import field, make_dataclass
@@ -17,6 +16,7 @@ from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.worker.waiting import Wait, may_wait
 from tests.sim.cluster import Cluster
+from tests.sim.loop import running_process
 from tests.sim.office import Speechless
 from tests.support.samples import sample
 
@@ -112,7 +112,7 @@ def test_a_handler_that_asks_for_an_absurd_amount_of_memory_only_fails(cluster):
 
 
 def crash():
-    asyncio.get_running_loop().process.machine.fail_in_call("crash")
+    running_process().machine.fail_in_call("crash")
 
 
 def speechless():
@@ -158,7 +158,7 @@ def test_a_migration_that_crashes_only_after_its_rehearsal_costs_one_node(monkey
 
     class Newer(Shop, name="shop", version=2, earlier=[Shop]):
         def migrate(self, version: int) -> None:
-            machine = asyncio.get_running_loop().process.machine
+            machine = running_process().machine
             if machine in rehearsed:
                 crash()
             if machine.sandbox is None:  # a child's memory is its own

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
@@ -10,6 +9,7 @@ import pytest
 
 from pyraft_fast import Machine, read, write
 from tests.sim.cluster import Cluster
+from tests.sim.loop import running_process
 
 CHANGES = {
     "set": lambda node: node.data.update(text="new"),
@@ -24,7 +24,7 @@ CHANGES = {
 
 
 def this_node():
-    return asyncio.get_running_loop().process.machine.host
+    return running_process().machine.host
 
 
 class Shop(Machine):

@@ -10,10 +10,11 @@ import re
 import traceback
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
 from opentelemetry.sdk.trace import TracerProvider
+from pydantic import AfterValidator
 
 from pyraft_fast import Machine, Node, read, write
 from pyraft_fast.client import AsyncClient, Client
@@ -57,6 +58,12 @@ def parent_span():
     """The ids of the trace and of the span in which the running command is."""
     with TRACER.start_as_current_span("inside") as span:
         return span.parent and f"{span.parent.trace_id} {span.parent.span_id}"
+
+
+def in_own_loop(value):
+    """Like Django's ORM, this fails where an event loop is running."""
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        return loop.run_until_complete(asyncio.sleep(0, value))
 
 
 class Blog(Machine):
@@ -111,6 +118,14 @@ class Blog(Machine):
     @write(idle=True)
     def traced_idle(self) -> str | None:
         return parent_span()
+
+    @write
+    def write_with_own_loop(self, text: Annotated[str, AfterValidator(in_own_loop)]) -> str:
+        return in_own_loop(text)
+
+    @read
+    def read_with_own_loop(self, text: str) -> str:
+        return in_own_loop(text)
 
     @write(waits=True)
     def traced_take(self) -> str | None:
@@ -344,3 +359,38 @@ def test_a_cancelled_call_takes_no_job(places, way):
         assert await blog.take() == "job"
 
     run(places, way, Blog, test)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_command_sees_no_event_loop(places, way):
+    async def test(blog):
+        assert await blog.write_with_own_loop("a") == await blog.read_with_own_loop("a") == "a"
+
+    run(places, way, Blog, test)
+
+
+class Mailer(Machine):
+    sent: int = 0
+
+    @write
+    def send(self) -> int:
+        self.sent += 1
+        asyncio.get_running_loop().call_soon(int)
+        return self.sent
+
+
+def test_a_write_that_schedules_work_on_the_loop_still_does_with_a_warning(tmp_path, caplog):
+    with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, machines=[Mailer]) as node:
+        assert [node.sync[Mailer].send() for _ in range(2)] == [1, 2]
+    assert caplog.text.count("mailer.send uses the node's event loop") == 1
+
+
+def sees_loop(node, words):
+    return int(asyncio._get_running_loop() is not None)
+
+
+@pytest.mark.parametrize("flags", ["we", "r"])
+def test_a_handler_sees_an_event_loop_in_a_test_as_on_a_node(flags, tmp_path):
+    handlers = {"look": [sees_loop, flags, 0, 0]}
+    with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, handlers=handlers) as node:
+        assert node.call("look") == Cluster(handlers=handlers, nodes=1).send("look") == 1
