@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from decimal import Decimal
+from fractions import Fraction
 
 import pytest
 
@@ -40,7 +41,7 @@ def kind(node, words):
 
 
 def price(node, words):
-    return {"total": PRICE}
+    return {"total": Fraction(PRICE)}
 
 
 def fill(node, words):
@@ -76,7 +77,7 @@ def test_a_tuple_that_becomes_a_list_is_logged(shop, caplog):
 
 
 def test_a_test_is_warned_of_an_answer_that_no_client_can_get(shop):
-    with pytest.warns(UserWarning, match="price answers with a Decimal"):
+    with pytest.warns(UserWarning, match="price answers with a Fraction"):
         assert shop.command("price") == {"total": PRICE}
 
 
