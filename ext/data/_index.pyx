@@ -81,6 +81,20 @@ cdef bytes bytes_key(unsigned char kind, bytes data):
     return key
 
 
+cdef extern from "Python.h":
+    int Py_EnterRecursiveCall(const char *where) except *
+    void Py_LeaveRecursiveCall()
+
+
+cdef list each_part(function, parts):
+    """Raises RecursionError where tuples are nested so deeply that the C stack could overflow."""
+    Py_EnterRecursiveCall(" in a value of an index")
+    try:
+        return [function(part) for part in parts]
+    finally:
+        Py_LeaveRecursiveCall()
+
+
 cpdef comparable(value):
     """Enums are ordered by value. Times without a zone count as UTC, so that all compare."""
     if type(value) is int:
@@ -96,7 +110,7 @@ cpdef comparable(value):
     if isinstance(value, bytearray):
         return bytes(value)
     if isinstance(value, tuple):  # a key of the table
-        return tuple([comparable(part) for part in value])
+        return tuple(each_part(comparable, value))
     if isinstance(value, Decimal):  # comparing a signaling NaN raises
         return None if value.is_nan() else value
     return value if value == value else None
@@ -122,7 +136,7 @@ cpdef bytes sort_key(value):
         since = timedelta(0, value.second, value.microsecond, 0, value.minute, value.hour)
         return number_key(TIME, (since - (value.utcoffset() or timedelta())) // MICROSECOND)
     if isinstance(value, tuple):
-        return b"".join([sort_key(part) for part in value])
+        return b"".join(each_part(sort_key, value))
     if value is None:
         return bytes([NONE])
     raise TypeError(f"a {type(value).__name__} has no place in an index")

@@ -14,7 +14,7 @@ from pyraft_fast._commands.handlers.caller import HandlerCaller
 from pyraft_fast._commands.lua.interface import ScriptRow, ScriptRun
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import text
-from pyraft_fast._limits import REPLY_BYTES_MAX
+from pyraft_fast._limits import NESTING_MAX, REPLY_BYTES_MAX
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.errors import CommandError, RaftException
 
@@ -29,13 +29,15 @@ def words_of(values: tuple[Any, ...]) -> list[str]:
     return [word_of(value) for value in values]
 
 
-def plain_reply(reply: object) -> object:
+def plain_reply(reply: object, depth: int = 0) -> object:
     """A built-in command's reply as plain data, which share nothing with what is stored."""
     kind = type(reply)
     if kind is int or kind is str or reply is None or kind is bool or kind is float:
         return reply
     if isinstance(reply, list):
-        return [plain_reply(part) for part in reply]
+        if depth > NESTING_MAX:
+            raise CommandError(f"reply is nested deeper than {NESTING_MAX}")
+        return [plain_reply(part, depth + 1) for part in reply]
     if isinstance(reply, bytes):
         return text(reply)
     if isinstance(reply, RaftException):
@@ -44,7 +46,7 @@ def plain_reply(reply: object) -> object:
     parser.feed(encode(reply, 2))
     parsed = parser.take()[0]
     # A status becomes a plain str, which can be stored.
-    return "".join(parsed) if isinstance(parsed, str) else plain_reply(parsed)
+    return "".join(parsed) if isinstance(parsed, str) else plain_reply(parsed, depth)
 
 
 class HandlerRun(ScriptRun):

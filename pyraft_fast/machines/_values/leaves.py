@@ -19,6 +19,27 @@ from pyraft_fast.machines._values.purpose import Purpose
 # In place of the "T" in a time without a zone whose `fold` is 1, as `datetime.now()` gives when
 # summer time ends. RFC 3339 allows it, so earlier releases read the same time without its fold.
 FOLDED: Final = "t"
+
+
+class Real:
+    """While time is frozen, freezegun replaces these classes among the globals of every module."""
+
+    datetime = datetime
+    date = date
+
+
+def _copy_datetime(value: Any) -> Any:
+    real = Real.datetime
+    return real.combine(real.date(value), real.timetz(value))
+
+
+def real_class(hint: Any) -> Any:
+    """An annotation as it is meant, even if it was evaluated while time was frozen."""
+    if hint is datetime:
+        return Real.datetime
+    return Real.date if hint is date else hint
+
+
 # How to copy an instance of a subclass, without asking its own `__str__` or `__float__`.
 STANDARD_COPIES: Final[dict[type, Callable[[Any], Any]]] = {
     str: str.__str__,
@@ -27,8 +48,8 @@ STANDARD_COPIES: Final[dict[type, Callable[[Any], Any]]] = {
     bytes: lambda value: bytes(memoryview(value)),
     Decimal: Decimal,
     UUID: lambda value: UUID(int=value.int),
-    datetime: lambda value: datetime.combine(datetime.date(value), datetime.timetz(value)),
-    date: lambda value: date(value.year, value.month, value.day),
+    datetime: _copy_datetime,
+    date: lambda value: Real.date(value.year, value.month, value.day),
     timedelta: timedelta.__pos__,
 }
 STANDARD: Final = frozenset({*STANDARD_COPIES, bool, time, type(None), list, tuple, dict})
@@ -39,10 +60,14 @@ def standard(value: Any) -> Any:
 
     Any other value is returned as it is.
     """
-    kind = type(value)
-    if kind in STANDARD or isinstance(value, Enum):
+    if type(value) in STANDARD or isinstance(value, Enum):
         return value
-    if kind.__module__ == "numpy" and getattr(value, "shape", None) == ():
+    plain = _standard_copy(value)
+    return plain if type(plain) in STANDARD else value  # or else our caller would never be done
+
+
+def _standard_copy(value: Any) -> Any:
+    if type(value).__module__ == "numpy" and getattr(value, "shape", None) == ():
         return value.item() if value.dtype.kind in "biufSU" else value
     for base, copy in STANDARD_COPIES.items():
         if isinstance(value, base):
@@ -109,7 +134,7 @@ def lift_zoned(text: str, purpose: Purpose) -> datetime:
     clock, _, zone = text[:-1].partition("[")
     key, _, fold = zone.partition(" ")
     try:
-        return _in_zone(datetime.fromisoformat(clock).replace(fold=int(fold)), key, purpose)
+        return _in_zone(Real.datetime.fromisoformat(clock).replace(fold=int(fold)), key, purpose)
     except (ValueError, LookupError, OSError, OverflowError):
         raise msgspec.ValidationError(
             f"{text!r:.100} is not a time in a known time zone; the package tzdata has all names"
@@ -132,7 +157,7 @@ def _in_zone(stored: datetime, key: str, purpose: Purpose) -> datetime:
 
 def lift_folded(value: Any) -> Any:
     """Give a decoded time without a zone its `fold` back."""
-    return value.replace(fold=1) if type(value) is datetime and value.tzinfo is None else value
+    return value.replace(fold=1) if type(value) is Real.datetime and value.tzinfo is None else value
 
 
 def check_time(value: time) -> None:

@@ -25,6 +25,7 @@ import msgspec
 
 from pyraft_fast._native._records import ModelMaker, new_object
 from pyraft_fast.machines._values import hooks, models, notices
+from pyraft_fast.machines._values.leaves import real_class
 from pyraft_fast.machines._values.stored import Stored
 
 COLLECTIONS: Final = {
@@ -336,7 +337,7 @@ def underlying(hint: Any) -> Any:
         return underlying(origin.__value__[args] if args else origin.__value__)
     if args and getattr(origin, "_name", "") in ("Final", "Required", "NotRequired", "ReadOnly"):
         return underlying(args[0])
-    return hint
+    return real_class(hint)
 
 
 def bind(hint: Any, owner: Any, name: str) -> Any:

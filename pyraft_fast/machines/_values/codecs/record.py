@@ -72,7 +72,7 @@ class RecordCodec(Codec):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if type(value) is not self._class or (purpose.is_shown and self.shows_itself):
-            return self.lower_other(value, purpose)
+            return descend(getattr(self, "lower_other"), value, purpose)  # noqa: B009 - it is cpdef
         if self.is_recursive:
             return descend(self.lower_fields, value, purpose)
         return self._lower_fields(value, purpose)

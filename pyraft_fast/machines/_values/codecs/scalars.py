@@ -43,14 +43,28 @@ CLASSES: Final = {
 DECIMAL: Final = re.compile(r"-?([0-9]+(\.[0-9]+)?(E[+-][0-9]{1,9})?|Infinity)")  # as `str` has it
 
 
+def _alternatives_of(hint: Any) -> list[Any]:
+    """msgspec's description of each type in a union, or of the one type."""
+    info = kinds.type_info(hint)
+    alternatives = []
+    for part in getattr(info, "types", [info]):
+        part = getattr(part, "type", part)
+        # While time is frozen, msgspec does not recognize these two; see `leaves.Real`.
+        if part == kinds.CustomType(leaves.Real.datetime):
+            part = kinds.DateTimeType()
+        elif part == kinds.CustomType(leaves.Real.date):
+            part = kinds.DateType()
+        alternatives.append(part)
+    return alternatives
+
+
 class Scalar(Codec):
     """A type without parts, or a union of such types. msgspec converts between their forms."""
 
     def __init__(self, hint: Any, place: notices.Place = notices.UNNAMED) -> None:
         Codec.__init__(self)
         self.hint, self.place = hint, place
-        info = kinds.type_info(hint)
-        self.infos = [getattr(part, "type", part) for part in getattr(info, "types", [info])]
+        self.infos = _alternatives_of(hint)
         self._members: dict[Any, Any] = {}  # of enums and literals, by their data
         classes: set[Any] = set()
         for part in self.infos:
