@@ -5,7 +5,7 @@ RESTORE puts the payload in the log, and every node decodes it to the same value
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from io import BytesIO
 from typing import Any, Final
 
@@ -93,10 +93,13 @@ def frozen(value: Value) -> tuple[int, Any]:
     return codes.EXPIRING_HASH, [part for triple in triples for part in triple]
 
 
-def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
+def rdb_entries(
+    items: Iterable[Any], shift_ms: int, has_key: Callable[[int, str], bool] = lambda *_: False
+) -> Iterator[Entry]:
     """Convert a snapshot's keys and function libraries to RDB entries with wall-clock times.
 
     A key that Redis cannot hold has its `trouble` set. Other state, such as users, is skipped.
+    A handler's key 7 becomes "7", unless `has_key(database, "7")` says that this name is taken.
     """
     database: int | str = 0
     for key, code, plain, deadline in items:
@@ -110,6 +113,12 @@ def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
             if code == codes.STREAM:
                 codes.shift_clock(code, plain, shift_ms)
             try:
+                if not isinstance(key, str) and has_key(database, str(key)):
+                    raise CommandError(
+                        f"its name is of type {type(key).__name__}, and another key has it as text"
+                    )
+                if isinstance(plain, (list, dict)) and not plain:
+                    raise CommandError("it is empty, and Redis has no empty collections")
                 yield Key(database, str(key), deadline, value_of(code, plain, shift_ms), "")
             except CommandError as error:
                 yield Key(database, str(key), deadline, (STRING, ""), str(error))

@@ -4,13 +4,17 @@ A forked child encodes the data into a pipe, and the loop sends the bytes as fas
 reads them. The length is not known in advance, so the file is framed as in Redis' diskless
 replication: `$EOF:<marker>`, the file, and the marker again. If the child fails, the marker is
 missing and the client reports an error. No stream of writes follows, so replicas are turned away.
+
+The protocol has no place for a warning, so the node logs which keys Redis cannot hold.
 """
 
 from __future__ import annotations
 
+import mmap
 import os
 import secrets
 import threading
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any, BinaryIO, Final
 
@@ -22,7 +26,7 @@ from pyraft_fast._fork import detach
 from pyraft_fast._forked_child import ForkedChild, open_pipe
 from pyraft_fast._limits import BACKUPS_MAX, KIB
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._rdb.files import RdbLibrary, write_file
+from pyraft_fast._rdb.files import Entry, RdbLibrary, write_file
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.parked import ParkedReply
@@ -36,6 +40,8 @@ logger = get_logger(__name__)
 
 COMMANDS: Final = Commands("server")
 PIECE_BYTES: Final = 64 * KIB
+WARNING_BYTES_MAX: Final = 16 * KIB
+KEYS_SHOWN: Final = 10
 POLL_SECONDS: Final = 0.01  # while the client is not reading
 STALL_SECONDS: Final = IDLE_SECONDS + 10  # the child also sleeps while it waits for the client
 
@@ -71,6 +77,7 @@ class Export(ParkedReply):
         self._loop = connection.front.loop
         self._child: ForkedChild[BinaryIO] | None = None
         self._watch: StallWatch | None = None
+        self._warning = mmap.mmap(-1, WARNING_BYTES_MAX)  # the child writes it, as one line
         read = Call(["raft.clock"], 0, Future())
         read.read_mode = connection.front.read_queue.strict
         read.future.add_serving_callback(lambda done: self._loop.call_soon(self._start, done.value))
@@ -83,7 +90,7 @@ class Export(ParkedReply):
         if error is not None or self.done():
             self.set(error)
             return
-        write = partial(_write, front.host.store, front.host.settings.export_format)
+        write = partial(_write, front.host.store, front.host.settings.export_format, self._warning)
         try:
             with front.host.data_lock:
                 self._child = ForkedChild(write, open_pipe(PIECE_BYTES))
@@ -129,15 +136,41 @@ class Export(ParkedReply):
             self._loop.remove_reader(self._child.channel.fileno())
             # A large process takes a while to end.
             threading.Thread(target=self._child.close, daemon=True).start()
+        if warning := self._warning.readline().rstrip(b"\0\n"):
+            logger.warning("%s", warning.decode(errors="replace"))
+        self._warning.close()
         self._connection.close()
 
 
-def _write(store: Store, form: str, file: BinaryIO) -> int:
+def _supported(entries: Iterable[Entry], warning: mmap.mmap) -> Iterator[Entry]:
+    """Yield what Redis can hold, and then describe the rest in `warning`."""
+    count = 0
+    examples = []
+    for entry in entries:
+        if isinstance(entry, RdbLibrary) or not entry.trouble:
+            yield entry
+            continue
+        count += 1
+        if count <= KEYS_SHOWN:
+            examples.append(f"{entry.name!r:.128} in database {entry.database} ({entry.trouble})")
+    if count:
+        rest = f" and {count - KEYS_SHOWN} more" if count > KEYS_SHOWN else ""
+        warning.write(
+            f"an RDB export lacks the keys that Redis cannot hold: {', '.join(examples)}{rest}. "
+            "`pyraft-fast backup` saves all keys\n".encode()
+        )
+
+
+def _write(store: Store, form: str, warning: mmap.mmap, file: BinaryIO) -> int:
     """The child. If the node dies, the next write fails and ends it."""
     detach(file.fileno())
     marker = secrets.token_hex(20).encode()
-    entries = rdb_entries(store.dump_items(), store.shift_ms)
-    supported = (entry for entry in entries if isinstance(entry, RdbLibrary) or not entry.trouble)
+    entries = rdb_entries(
+        store.dump_items(),
+        store.shift_ms,
+        lambda number, key: key in store.databases.enter(number).data,
+    )
+    supported = _supported(entries, warning)
     file.write(b"$EOF:%s\r\n" % marker)
     # Only the deadlines of fields have no format that both Redis and Valkey read.
     must_choose = any(database.fields.deadlines_ms() for database in store.databases.selectable())

@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
+from functools import cache, partial
 from typing import Any, BinaryIO, Final
 
 from pyraft_fast._commands.acl.users import STORE as USERS
@@ -156,4 +157,18 @@ def _copy_backup(path: str, target: ImportTarget, show: Show) -> None:
     for client in target.each_group(0):
         for script in scripts:
             client.command("SCRIPT", "LOAD", script)
-    _send(rdb_entries(_counted(snapshot.read_items(path), meta.keys, show), shift_ms), target)
+    items = _counted(snapshot.read_items(path), meta.keys, show)
+    all_keys = cache(partial(_read_keys, path))  # only a key that is no str needs them
+    _send(rdb_entries(items, shift_ms, lambda *key: key in all_keys()), target)
+
+
+def _read_keys(path: str) -> set[tuple[object, object]]:
+    """The keys of a backup, each after its database."""
+    keys: set[tuple[object, object]] = set()
+    database: object = 0
+    for item in snapshot.read_items(path):
+        if item.code == codes.DATABASE:
+            database = item.key
+        elif item.code != codes.ABSENT and item.code not in codes.KEYLESS:
+            keys.add((database, item.key))
+    return keys

@@ -1,0 +1,42 @@
+"""An export names every key that it leaves out."""
+
+from __future__ import annotations
+
+from unittest.mock import MagicMock
+
+import pytest
+
+from pyraft_fast._tools.data.files import copy_file
+from tests.unit.server.fake import FakeLog, eventually, running
+
+LEFT_OUT = {"record": {"note": None}, "pair": (1, 2), "empty": {}, "nothing": None, 7: "number"}
+EXPORTED = {"7": "text", 8: "number", "plain": {"price": 1.5}}
+
+
+def fill(node, words):
+    node.data.update({**LEFT_OUT, **EXPORTED})
+    return True
+
+
+@pytest.fixture
+def node(tmp_path):
+    with running(tmp_path, FakeLog()) as node, node.client() as client:
+        node.worker.handler["fill"] = [fill, "we", 0, 0]
+        assert client.ask("FILL") == "OK"
+        yield node
+
+
+def test_the_node_logs_what_an_rdb_file_lacks(node, caplog) -> None:
+    with node.client() as client:
+        client.send("SYNC")
+        eventually(lambda: "an RDB export lacks" in caplog.text)
+    assert all(f"'{key}' in database 0" in caplog.text for key in LEFT_OUT)
+    assert caplog.text.count("in database 0") == len(LEFT_OUT)
+
+
+def test_importing_a_backup_refuses_the_same_keys(node, tmp_path) -> None:
+    path, target = str(tmp_path / "today.backup"), MagicMock()
+    node.engine.checkpoint(path).get(20)
+    copy_file(path, target, lambda *_: None, pytest.fail)
+    assert [call.args[1] for call in target.refuse.call_args_list] == [*map(str, LEFT_OUT)]
+    assert [call.args[1] for call in target.put.call_args_list] == [*map(str, EXPORTED)]
