@@ -89,6 +89,8 @@ include "_keyspace_strings.pxi"
 include "_keyspace_views.pxi"
 include "_keyspace_outcome.pxi"
 include "_keyspace_writing.pxi"
+include "_keyspace_enums.pxi"
+include "_keyspace_full_check.pxi"
 
 
 @cython.final
@@ -106,7 +108,7 @@ cdef class KeyTracker:
     cdef object is_in_programs  # tells whether that thread runs a callback of the program
     cdef public bint is_applying  # an entry or a snapshot, which saves the call of `is_in_programs`
     cdef bint checks_values  # a program's write handler is running, so `stored` checks them
-    cdef StoredContainers stored
+    cdef readonly StoredContainers stored
     cdef readonly object handler  # the name of the plain handler that is running, or None
     cdef readonly u64 handler_calls  # tells one long call from many short ones
     cdef object calls  # runs its `node.call`s, or None before the first

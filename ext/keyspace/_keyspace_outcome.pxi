@@ -64,6 +64,10 @@ cdef class Outcome:
         if self.is_on:
             self.finish(name, RUNS_BUILT_IN, mixed(walk(name, 0), position))
 
+    def add_check(self, str name, u64 digest, /):
+        """Record the digest of a whole value, which stands for the handlers that changed it."""
+        self.finish(name, RUNS_HANDLER, digest)
+
     cdef int finish(self, str name, int kind, u64 word) except -1:
         if kind == RUNS_MACHINE:
             self.machines = mixed(self.machines, word) | 1

@@ -144,7 +144,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
     cdef PyObject* key
     cdef PyObject* item
     cdef Py_ssize_t at = 0
-    if is_fixed(<PyObject*> value):
+    if is_fixed(<PyObject*> value) or is_enum(value):
         return value
     if left[0] < PY_SSIZE_T_MAX:
         left[0] -= len(value) if nature(value) == HOLDER else 1

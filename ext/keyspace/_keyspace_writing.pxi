@@ -12,6 +12,7 @@ cdef enum:
     SMALL = 64
     NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
     PLACES_MAX = 1 << 17  # shared containers visited before we assume a cycle
+    UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
 
 
 cdef inline bint has_lifetimes(object value) except -1:
@@ -31,6 +32,7 @@ cdef class StoredContainers:
     A fetched container may be large and have changed in one spot. So if it has more than FEW
     entries, we descend only into the newest one and those that the command's words name. One that
     has grown by an eighth, as after `update`, is checked in full, which costs no more than growing.
+    What this or the command's digest leaves out is for `_commands.state.full_checks`.
     """
 
     cdef dict placed  # key -> whether its container is new, and needs a full check
@@ -39,11 +41,19 @@ cdef class StoredContainers:
     cdef object taken  # the last container that was popped
     cdef readonly object words
     cdef object checker
+    cdef object handler  # its name
     cdef Py_ssize_t places  # shared containers visited so far
     cdef bint is_shared  # a container appears to be shared
+    cdef bint is_partial  # a container is too large for `fits` or a digest to see all of it
+    cdef bint takes_enums  # without a checker to ask
+    cdef bint has_enums  # `fits` has accepted a member of an enum
+    cdef dict with_enums  # key -> whether all of its container was visited
+    cdef readonly dict unchecked  # key -> the handlers that fetched it since its last full check
 
     def __cinit__(self):
         self.placed, self.fetched, self.sizes = {}, {}, {}
+        self.with_enums = {}
+        self.unchecked = {}
 
     cdef object put(self, Keyspace data, object key, object value):
         """Return what to store for an assignment of `value`, or raise TypeError."""
@@ -60,7 +70,21 @@ cdef class StoredContainers:
             if not is_new or self.fits(value, 0, True):
                 self.placed[key] = is_new
                 return value
+        if kind == WRONG and is_name(key) and is_enum(value) and self.accept_enum():
+            return scalar_of(value)
         return self.checker.settle(key, value)
+
+    cdef bint accept_enum(self) except -1:
+        """Note a member of an enum, and return whether it may be stored as its value."""
+        self.has_enums = self.takes_enums if self.checker is None else self.checker.takes_enums()
+        return self.has_enums
+
+    cdef inline int nature_of(self, object value) except -1:
+        cdef int kind = nature(value)
+        return PLAIN if kind == WRONG and is_enum(value) and self.accept_enum() else kind
+
+    cdef inline bint allows_key(self, object key) except -1:
+        return is_key(key) or (is_key(plain_key(key)) and self.accept_enum())
 
     cdef int take(self, object key, object value) except -1:
         """Record a popped value, which may be stored again under another key."""
@@ -108,7 +132,9 @@ cdef class StoredContainers:
             return places(held)
         if not PyDict_Check(held):
             return (0, 1, size - 2, size - 1)
-        return [next(_dict_reversed(held)), *self.named(held)]
+        cdef list names = self.named(held)
+        names.insert(0, next(_dict_reversed(held)))
+        return names
 
     cpdef list named(self, object held):
         """The keys of a dict that the words name."""
@@ -126,20 +152,25 @@ cdef class StoredContainers:
         """Whether a container's contents can be stored: all if `whole`, or else the chosen."""
         cdef object held = inside(value)
         cdef Py_ssize_t holders = 2 + (held is not value)  # its place, `one`, and perhaps `held`
-        cdef bint is_large = not whole and len(held) > SMALL
+        cdef Py_ssize_t size = len(held)
+        cdef bint is_large = not whole and size > SMALL
         cdef int kind
         if held is value and not is_large and form_of(value) == FORM_BLOCKS:
             held = list(value)
         if depth >= NESTED_MAX or self.places > PLACES_MAX:
             return False
+        if size > SMALL or depth >= LEVELS or size > limit_at(depth):
+            self.is_partial = True
         if not is_large:
             kind = self.nature_in(held)
             if kind != HOLDER:
                 return kind == PLAIN
+        if size > FEW:
+            self.is_partial = True
         for name in places(held) if whole else self.chosen(held):
             one = held[name]
-            kind = nature(one)
-            if kind == WRONG or (is_large and PyDict_Check(held) and not is_key(name)):
+            kind = self.nature_of(one)
+            if kind == WRONG or (is_large and PyDict_Check(held) and not self.allows_key(name)):
                 return False
             if kind == PLAIN:
                 continue
@@ -161,8 +192,8 @@ cdef class StoredContainers:
                 if is_common(key) and is_common(item):
                     continue
                 name, one = <object> key, <object> item  # hold them: checking may run any code
-                kind = nature(one)
-                if kind == WRONG or not is_key(name):
+                kind = self.nature_of(one)
+                if kind == WRONG or not self.allows_key(name):
                     return WRONG
                 found = max(found, kind)
             return found
@@ -171,7 +202,7 @@ cdef class StoredContainers:
             at += 1
             if is_common(item):
                 continue
-            kind = nature(<object> item)
+            kind = self.nature_of(<object> item)
             if kind == WRONG:
                 return WRONG
             found = max(found, kind)
@@ -214,9 +245,30 @@ cdef class StoredContainers:
             return PLAIN
         self.places = 0
         self.is_shared = is_placed and refs_of(found) > 1
+        self.is_partial = self.has_enums = False
         if not self.fits(<object> found, 0, is_new):
+            self.check_later(key)
             return WRONG
+        if self.is_partial and (not is_new or key in self.fetched):
+            self.check_later(key)
+        if self.has_enums:
+            self.with_enums[key] = is_new
         return HOLDER if self.is_shared else PLAIN
+
+    cdef int check_later(self, object key) except -1:
+        cdef PyObject* handlers = PyDict_GetItemWithError(self.unchecked, key)
+        if handlers != NULL:
+            (<set> handlers).add(self.handler)
+        elif PyDict_Size(self.unchecked) < UNCHECKED_MAX and is_name(key):
+            self.unchecked[key] = {self.handler}
+        return 0
+
+    cdef int store_enums(self, Keyspace data) except -1:
+        """Replace the members that `end` has found. It has copied what the program still holds."""
+        while self.with_enums:
+            key, is_whole = self.with_enums.popitem()
+            replace_enums(data, key, None if is_whole else self)
+        return 0
 
 
 @cython.final
@@ -280,6 +332,7 @@ cdef class WriteHandler:
         refusal = None
         try:
             if PyDict_Size(stored.placed) or PyDict_Size(stored.fetched):
+                stored.handler = self.name
                 stored.end(self.data, result, error)
         except TypeError as unstorable:
             refusal = unstorable
@@ -288,6 +341,8 @@ cdef class WriteHandler:
             PyDict_Clear(stored.placed)
             PyDict_Clear(stored.fetched)
             PyDict_Clear(stored.sizes)
+            if stored.with_enums:
+                stored.store_enums(self.data)
             if touched:
                 changes = changed_keys(touched, stored, self.data, self.deadlines)
                 self.outcome.word += changes
@@ -309,6 +364,17 @@ cpdef bint storable(value) except -1:
     """Whether a value can be stored, with all that it holds."""
     cdef int kind = nature(value)
     return kind == PLAIN or (kind == HOLDER and StoredContainers().fits(value, 0, True))
+
+
+@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+def storable_with_enums(value, /):
+    """Like `storable`, but the members of str and int enums count as their values."""
+    cdef int kind = nature(value)
+    if kind != HOLDER:
+        return kind == PLAIN or is_enum(value)
+    cdef StoredContainers stored = StoredContainers()
+    stored.takes_enums = True
+    return stored.fits(value, 0, True)
 
 
 def storable_key(key, is_inner=True, /):

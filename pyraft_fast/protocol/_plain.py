@@ -61,7 +61,9 @@ def _to_extension(value: Any) -> Any:
         return _extension((BOOLEAN, bytes([value])))
     if type(value) is int:
         return _extension((LONG_INT, hex(value).encode()))
-    for kind in (str, int, float, bytes, list, dict):
+    if isinstance(value, str):
+        return str.__str__(value)  # `str` would give the name of an enum's member
+    for kind in (int, float, bytes, list, dict):
         if isinstance(value, kind):
             return kind(value)
     raise TypeError(f"a {type(value).__name__} cannot be sent")

@@ -14,6 +14,7 @@ from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, unpinned
 from pyraft_fast._commands.state.codes import PLAIN
+from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._serialization import packb, unpackb
@@ -101,8 +102,8 @@ class Recorder:
 
     def watch(self, row: BoundCommand) -> Function:
         """Wrap a row so that its runs are recorded; see `_tools.replay.tracer.CommandObserver`."""
-        # A wrapped write is recorded by itself, and agreements are not the test's.
-        if row.name in (ONCE, *AGREEMENT_ENTRIES):
+        # A wrapped write is recorded by itself, and checks and agreements are not the test's.
+        if row.name in (ONCE, FULL_CHECK, *AGREEMENT_ENTRIES):
             return row.perform
         if row.is_built_in and row.spec.applied is not None:  # one node has computed its result
             return row.perform

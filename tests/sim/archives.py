@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.codes import freeze
+from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.digests.running_digest import OFF, Track
 from pyraft_fast._tools.data import log
 from pyraft_fast._tools.data.archive import entries_name
@@ -30,9 +31,9 @@ LISTED: Final = ("append", "office.put")  # only the retries of these calls are 
 
 
 def state_of(store: Any) -> dict[Any, Any]:
-    """The items and deadlines of all databases and machines."""
+    """The items and deadlines of all databases and machines, as a snapshot has them."""
     return {
-        (one.number, key): (repr(freeze(value)), one.deadlines.get(key))
+        (one.number, key): (repr(unpackb(packb(freeze(value)))), one.deadlines.get(key))
         for one in store.databases.all()
         for key, value in one.data.pairs()
         if key not in UNKNOWABLE and not str(one.number).startswith("repair")

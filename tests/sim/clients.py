@@ -40,6 +40,7 @@ ASIDE = (
     ("set", "brief", "x", "px", "40"), ("append", "brief", "y"), ("strlen", "brief"),
     ("sadd", "bag", "a", "b", "c", "d"), ("spop", "bag"),
     ("own", "x"), (-1, "own", "y"), (-1, "new", "z"), ("rank", "ranks", "2"),
+    ("advance", "x"), (-1, "advance", "x"),
     ("eval", SCRIPT, "1", "bag", "e"), ("watch", "bag", "brief"),
     (-1, "sadd", "bag", "a", "b", "c", "d"), (-1, "spop", "bag"), (-1, "move", "bag", "0"),
     (-1, "set", "brief", "x", "px", "40"), ("swapdb", "1", "2"),

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import enum
 from typing import Any
 
 from pyraft_fast._commands.handlers.databases import callers_database
+from pyraft_fast._commands.state.rules import STORED_ENUMS
 from pyraft_fast._commands.versions import version
 from pyraft_fast.raft import Key, write_handler
 from pyraft_fast.testing._programs import BuiltIn
@@ -44,13 +46,28 @@ def rank(node: Any, key: Key, amount: int) -> list[Any]:
     return node.data["top"]
 
 
+class State(str, enum.Enum):
+    PAID = "paid"
+    SENT = "sent"
+
+
+@callers_database
+def advance(node: Any, words: Any) -> None:
+    """A command of every version that changes a record which only a full check sees."""
+    if "records" not in node.data:
+        node.data["records"] = {"open": {number: ["new"] for number in range(20)}}
+    record = node.data["records"]["open"][node.store.now_ms % 20]
+    state = State.SENT if record[0] == State.PAID else State.PAID
+    record[0] = state if node.store.level >= STORED_ENUMS else state.value
+
+
 HANDLERS = (
     {"own": first},
     {"own": second},
     {"own": changed, "new": first},
     {"new": changed},
 )
-COMMON_HANDLERS = {"draw": draw, "rank": rank}
+COMMON_HANDLERS = {"draw": draw, "rank": rank, "advance": advance}
 PROGRAMS = range(len(HANDLERS))
 WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers
 

@@ -26,6 +26,7 @@ are:
 - Digests: digests (the mode), digests_count (entries), digests_differing (ids), and the indexes up
   to which a majority or all voters agree: digests_agreed, digests_agreed_by_all.
 - Repairs: repairs_uncleared (a count), last_repair (a sentence), commands_suspended (names).
+- values_unstorable: where handlers have left values that make snapshots fail, as text.
 - Scripts: scripts_stopped (the names of those that a limit has stopped after they had written).
 - Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
   and versions_needed; see `_server.upgrades.versions`.
@@ -394,6 +395,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     lines.append(("raft_ready", int(info.get("unready") == "")))
     lines.append(("raft_unready", info.get("unready", "")))
     lines.append(("raft_last_snapshot_failed", int(not info.get("last_save_ok", True))))
+    lines.append(("raft_values_unstorable", info.get("values_unstorable", "")))
     lines.append(("raft_replaying", int(bool(info.get("replaying")))))
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",

@@ -31,6 +31,7 @@ from pyraft_fast._commands.spec import (
     not_in_groups,
     sub,
 )
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.syntax import ANY
@@ -133,14 +134,20 @@ def do_upgrade(node: AdminHost, words: Words) -> int:
     return int(node.store.level)
 
 
+def _repair_level(words: Words) -> int:
+    return rules.FULL_CHECKS if option(words[1]) == "PRUNE" else 0
+
+
 @COMMANDS.write(
-    "RAFT.REPAIR <CLEAR|RESUME>", "0.5.0", "Clears repairs and script stops, or ends suspensions.",
-    group="cluster", level=5, most=1, grows=False, acl=ADMIN,
+    "RAFT.REPAIR <CLEAR|RESUME|PRUNE>", "0.5.0",
+    "Clears warnings, ends suspensions or removes unstorable values.",
+    group="cluster", level=5, level_for=_repair_level, most=1, grows=False, acl=ADMIN,
 )  # fmt: skip
 def do_repair(node: AdminHost, words: Words) -> Status:
     repairs = node.store.databases.repairs
-    action = {"CLEAR": repairs.clear, "RESUME": repairs.resume}.get(option(words[1]))
-    if action is None:
+    actions = {"CLEAR": repairs.clear, "RESUME": repairs.resume, "PRUNE": repairs.prune}
+    action = actions.get(option(words[1]))
+    if action is None or node.store.level < _repair_level(words):
         raise syntax_error()
     action()
     return Status("OK")

@@ -180,7 +180,8 @@ def do_copy(context: Context, words: Words) -> int:
     deadline = store.deadlines.get(words[1])
 
     def give(other: Store) -> bool:
-        return _give(other, words[2], lambda: clone(value), deadline, replace)
+        takes_enums = other.level >= rules.STORED_ENUMS
+        return _give(other, words[2], lambda: clone(value, takes_enums), deadline, replace)
 
     return int(store.databases.change(number, "copy", give))
 

@@ -32,7 +32,7 @@ from pyraft_fast._commands.words import (
     text,
 )
 from pyraft_fast._limits import BULK_BYTES_MAX
-from pyraft_fast._native._keyspace import StringView
+from pyraft_fast._native._keyspace import StringView, enum_value
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("string")
@@ -52,6 +52,9 @@ def shown(value: Any) -> str:
         return "1" if value else "0"
     if kind is int or kind is float:
         return repr(value)
+    scalar = enum_value(value)
+    if scalar is not None:
+        return str(scalar)
     if isinstance(value, str):
         return str(value)
     raise WrongType

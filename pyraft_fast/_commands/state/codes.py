@@ -5,7 +5,8 @@ and dicts of those. Anything else that a handler stored, such as a tuple, a Redi
 or a deeply nested value, is written as a flat list of tags, counts and leaves. Order is preserved
 wherever it can affect a result.
 
-A built-in `set` is refused, because its order differs between processes.
+A built-in `set` is refused, because its order differs between processes. A member of a str or int
+enum is written as its value.
 
 ext/snapshot writes the same forms straight from the stored values, so change both together.
 """
@@ -35,6 +36,7 @@ from pyraft_fast._commands.types import (
 from pyraft_fast._commands.types.long_lists import LONG_MIN
 from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup, Delivery
 from pyraft_fast._native._entry import Packed, unpacked
+from pyraft_fast._native._keyspace import enum_value
 from pyraft_fast._native._snapshot import learn_layouts
 from pyraft_fast.errors import CommandError, StorageError
 
@@ -78,17 +80,20 @@ with suppress(LookupError):  # snapshots then `freeze` these types, which takes 
 
 
 def is_plain(value: Any, depth: int = 0) -> bool:
-    """Whether `value` survives a round trip through msgpack unchanged."""
+    """Whether `value` survives a round trip through msgpack. An enum comes back as its value."""
     kind = type(value)
     if kind in _LEAVES:
         return True
+    if kind is not list and kind is not dict:
+        return enum_value(value) is not None
     if depth >= _PLAIN_NESTING_MAX:
         return False
     if kind is list:
         return all(type(item) is str or is_plain(item, depth + 1) for item in value)
-    if kind is dict:
-        return all(type(k) in _KEYS and is_plain(v, depth + 1) for k, v in value.items())
-    return False
+    return all(
+        (type(key) in _KEYS or enum_value(key) is not None) and is_plain(item, depth + 1)
+        for key, item in value.items()
+    )
 
 
 def freeze(value: Any) -> tuple[int, Any]:
@@ -203,7 +208,7 @@ _IN_STEPS: Final[dict[int, Callable[[list[Any]], Generator[None, None, Any]]]] =
 }
 
 
-def clone(value: Any) -> Any:
+def clone(value: Any, takes_enums: bool = True) -> Any:
     """Make a deep copy. Raises CommandError if the value cannot be stored."""
     kind = type(value)
     if kind in _LEAVES:
@@ -211,12 +216,18 @@ def clone(value: Any) -> Any:
     if kind is SortedSet or kind is Stream:
         return value.copy()
     if kind is ExpiringHash:
-        return ExpiringHash.of_flat(list(map(clone, value.flat())))
+        return ExpiringHash.of_flat([clone(part, takes_enums) for part in value.flat()])
     if kind in (RedisList, LongList, RedisSet) and _LEAVES.issuperset(map(type, value)):
         return value.copy()
     if kind is dict and _LEAVES.issuperset(map(type, chain(value, value.values()))):
         return value.copy()
-    return _untag_whole(_tag(value, []))
+    flat = _tag(value, [])
+    for at, part in enumerate(flat):
+        if (scalar := enum_value(part)) is not None:
+            if not takes_enums:
+                raise CommandError(f"a value of type {type(part).__name__} cannot be stored")
+            flat[at] = scalar
+    return _untag_whole(flat)
 
 
 def _is_plain_tree(node: TreeNode, depth: int) -> bool:
@@ -250,7 +261,7 @@ def _tree(entries: dict[str, object]) -> TreeNode:
 def _tag(value: Any, out: list[Any], depth: int = 0) -> list[Any]:
     """Append `value` to `out`: a tag and a leaf, or a tag, a count and that many parts."""
     kind = type(value)
-    if kind in _LEAVES:
+    if kind in _LEAVES or enum_value(value) is not None:
         out += (_LEAF, value)
         return out
     if depth >= _NESTING_MAX:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.state.codes import DATABASE
+from pyraft_fast._commands.state.full_checks import FullChecks
 from pyraft_fast._commands.state.handler_warnings import HandlerWarnings
 from pyraft_fast._commands.state.interfaces import OnceSessions
 from pyraft_fast._commands.state.repairs import Repairs
@@ -98,6 +99,12 @@ def do_count(context: Context, words: Words) -> None:
     context.store.databases.count = words[1]
 
 
+def do_full_check(context: Context, words: Words) -> None:
+    """Apply `FULL_CHECK database keys`."""
+    databases = context.store.databases
+    databases.full_checks.run(databases.enter(words[1]), words[2])
+
+
 class _Part(NamedTuple):
     """The attributes that `DigestedRow` needs from a handler's row."""
 
@@ -118,6 +125,7 @@ class Databases:
         "count",
         "expired_keys",
         "first_keys",
+        "full_checks",
         "is_digesting",
         "once",
         "repairs",
@@ -135,6 +143,7 @@ class Databases:
         self.once: OnceSessions  # set by the applier, which runs the writes that they wrap
         self.users = Users(self)
         self.repairs = Repairs(self)
+        self.full_checks = FullChecks(main.outcome)
         self.warnings = HandlerWarnings()
         # For program commands whose first argument is a key in a named store: that store's data.
         self.first_keys: dict[str, Any] = {}
@@ -269,6 +278,7 @@ class Databases:
         for other in self._others.values():
             other.watches.clear()
             other.flush()
+        self.full_checks.faults.clear()
         self.count = COUNT_FIRST
 
     def dump(self) -> Iterator[tuple[Any, int, Any, int | None]]:

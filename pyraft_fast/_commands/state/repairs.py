@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.script_limits import clear_stops, stopped_scripts
 from pyraft_fast._commands.words import Words
 from pyraft_fast.errors import CommandError
@@ -35,7 +36,7 @@ class Declaration(NamedTuple):
     at: int
     sums: list[int]  # see `Track.saved`
     is_majority: bool  # a majority had those data
-    culprit: str  # the handler or script that differed, or ""; see `Repairs.record`
+    culprit: str  # the handler or script that differed, FULL_CHECK or ""; see `Repairs.record`
     text: str  # what happened, for the operator
 
 
@@ -77,7 +78,8 @@ class Repairs:
         self._put(RECORD, "last", declaration.text)
         culprit, level = declaration.culprit, self._databases.enter(0).level
         has_chance = declaration.is_majority and level >= rules.RECURRING_DIFFERENCES
-        if culprit and has_chance and not self.is_suspect(culprit):
+        is_unattributed = culprit == FULL_CHECK  # it cannot tell which handler is to blame
+        if is_unattributed or (culprit and has_chance and not self.is_suspect(culprit)):
             self._suspect(culprit)
         elif culprit:
             self._put(SUSPENDED, culprit, self._code_of(culprit))
@@ -88,8 +90,12 @@ class Repairs:
 
     def is_suspect(self, name: str) -> bool:
         """Whether a command has differed on a minority lately."""
+        return self.has_differed(name, self._databases.enter(0).now_ms - RECURS_MS)
+
+    def has_differed(self, name: str, since_ms: int) -> bool:
+        """Whether a command has caused a repair after that time, without being suspended."""
         at = self._get(RECORD, SUSPECT + name)
-        return at is not None and self._databases.enter(0).now_ms - int(at) < RECURS_MS
+        return at is not None and int(at) > since_ms
 
     def _suspect(self, name: str) -> None:
         for key in list(self._databases.enter(RECORD).data):
@@ -101,6 +107,12 @@ class Repairs:
         """The operator has seen the repairs and the stopped scripts so far."""
         self._put(RECORD, "cleared", self.count)
         clear_stops(self._databases)
+
+    def prune(self) -> None:
+        """Remove the values that make snapshots fail."""
+        for store in self._databases.selectable():
+            for key in self._databases.full_checks.prune(store):
+                store.touch(key)
 
     def resume(self) -> None:
         """Lift all suspensions."""
@@ -134,5 +146,6 @@ class Repairs:
             "repairs_uncleared": uncleared,
             "last_repair": self._get(RECORD, "last") or "",
             "commands_suspended": [name for name in list(names) if self.refusal(name)],
+            "values_unstorable": "; ".join([*self._databases.full_checks.faults.values()]),
             "scripts_stopped": stopped_scripts(self._databases),
         }

@@ -19,7 +19,6 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.copies import copied, copy_other
 from pyraft_fast._commands.state.handler_warnings import (
     DROPPED_EXPIRY,
@@ -27,19 +26,19 @@ from pyraft_fast._commands.state.handler_warnings import (
     STRIPPED_VALUE,
 )
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._commands.state.unstorable import fault_of, kind_of_key, strip
+from pyraft_fast._commands.types import ExpiringHash, RedisList
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native import _keyspace
-from pyraft_fast._native._entry import packb
-from pyraft_fast._native._keyspace import StoredContainers, storable, storable_key
+from pyraft_fast._native._keyspace import (
+    StoredContainers,
+    storable,
+    storable_key,
+    storable_with_enums,
+)
 from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException
 
-STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
-NESTED_MAX: Final = 100  # levels of containers, as in `_keyspace` and `codes`
-SHOWN_MAX: Final = 128  # characters of a key or path in an error message
 HAS_KEPT_CHANGES: Final = "_has_kept_changes"  # marks an exception until it becomes a reply
-SEQUENCES: Final = (list, tuple, RedisList)
-CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
 
 
 def writing(
@@ -63,6 +62,13 @@ class ValueChecker:
     def checks_growth(self) -> bool:
         """Whether a container that has grown a lot is checked like a new one."""
         return self._store.level >= rules.GROWN_CONTAINERS
+
+    def takes_enums(self) -> bool:
+        """Whether the members of str and int enums are stored as their values."""
+        return self._store.level >= rules.STORED_ENUMS
+
+    def _is_storable(self, value: object) -> bool:
+        return storable_with_enums(value) if self.takes_enums() else storable(value)
 
     def check_error(self, error: BaseException) -> None:
         """A handler has changed data, so its error must not make a client send the call again."""
@@ -94,7 +100,7 @@ class ValueChecker:
                 return text(raw(value))
             except UnicodeEncodeError:
                 pass
-        raise TypeError(fault_of(key, value))
+        raise TypeError(fault_of(key, value, self._is_storable))
 
     def mend(
         self,
@@ -110,12 +116,14 @@ class ValueChecker:
         reason = ""
         for key in keys:
             held = before.get(key)
-            if held is None or all(map(storable, held if isinstance(held, tuple) else [held])):
-                reason = reason or fault_of(key, data[key])
+            copies = held if isinstance(held, tuple) else [held]
+            if all(map(self._is_storable, copies)):
+                reason = reason or fault_of(key, data[key], self._is_storable)
                 put_back(data[key], held, stored)
-                if not storable(data[key]):
+                if not self._is_storable(data[key]):
                     self._store.databases.warnings.warn(self.handler, STRIPPED_VALUE, reason)
-                strip(data[key], 0, () if self._store.level >= rules.CUT_CYCLES else None)
+                outer = () if self._store.level >= rules.CUT_CYCLES else None
+                strip(data[key], self._is_storable, 0, outer)
         if reason:
             raise TypeError(reason)
 
@@ -138,20 +146,6 @@ class ValueChecker:
                 data[key] = copied(data[key])
             else:
                 separate(data[key], places if placed.get(key) else stored.chosen, known)
-
-
-def remove_unstorable(store: Store) -> list[str]:
-    """Remove the values that have slipped through and make snapshots fail, and describe them."""
-    faults = []
-    pairs = (pair for database in store.databases.selectable() for pair in database.data.pairs())
-    for key, value in pairs:
-        if type(value) in CONTAINERS and not storable(value):
-            try:
-                packb(freeze(value)[1])  # older releases accepted more
-            except CommandError:
-                faults.append(f"key {key!r:.{SHOWN_MAX}}: {fault_in(value)}")
-                strip(value, 0, ())
-    return faults
 
 
 def put_back(value: object, held: Any, stored: StoredContainers) -> None:
@@ -209,79 +203,3 @@ def separate(value: Any, chosen: Callable[[Any], Iterable[Any]], known: Sequence
 def places(value: Any) -> Iterable[Any]:
     """All keys of a dict, or all indexes of a list."""
     return list(value) if isinstance(value, dict) else range(len(value))
-
-
-# Error messages
-
-
-def kind_of(value: object) -> str:
-    """Describe an unstorable value."""
-    kind = type(value)
-    if kind is int:
-        return "an int of more than 64 bits"
-    if kind is str:
-        return "a str with a lone surrogate"
-    if kind in CONTAINERS:
-        return f"a {kind.__name__} that holds itself, or more than {NESTED_MAX} inside each other,"
-    return f"a value of type {kind.__name__}"
-
-
-def kind_of_key(key: object) -> str:
-    """Describe an unstorable key."""
-    if type(key) is float:
-        return "a float that is not a number"
-    return kind_of(key) if type(key) in (int, str) else f"a {type(key).__name__}"
-
-
-def parts(value: object) -> Iterable[tuple[Any, object]]:
-    """A container's (position, value) pairs. The members of a set count as positions."""
-    if isinstance(value, dict):
-        return value.items()
-    if isinstance(value, SortedSet):
-        return value.scores.items()
-    if isinstance(value, RedisSet):
-        return dict.fromkeys(value.items).items()
-    return enumerate(value) if isinstance(value, SEQUENCES) else ()
-
-
-def fault_in(value: object, place: str = "", depth: int = 0) -> str:
-    """Say which part of a value cannot be stored, and where it is."""
-    what = kind_of(value)
-    for slot, part in parts(value) if depth < NESTED_MAX else ():
-        if not (isinstance(value, SEQUENCES) or storable_key(slot)):
-            what = f"{kind_of_key(slot)} as a key"
-            break
-        if not storable(part):
-            return fault_in(part, f"{place}[{slot!r}]", depth + 1)
-    return f"{what} cannot be stored" + (f", at {place:.{SHOWN_MAX}}" if place else "")
-
-
-def fault_of(key: object, value: object) -> str:
-    """The error message for a value that a handler tried to store."""
-    return f"key {key!r:.{SHOWN_MAX}}: {fault_in(value)}; store {STORABLE}"
-
-
-def strip(value: object, depth: int, outer: tuple[int, ...] | None) -> bool:
-    """Remove the unstorable parts of a container, and return whether the rest is storable.
-
-    `outer` has the ids of the containers around it, unless cycles are to be left alone.
-    """
-    if outer and id(value) in outer:
-        return False
-    if storable(value) or depth == NESTED_MAX:
-        return depth < NESTED_MAX
-    outer = None if outer is None else (*outer, id(value))
-    if isinstance(value, dict):
-        for name in list(value):
-            if not (storable_key(name) and strip(value[name], depth + 1, outer)):
-                del value[name]
-    elif isinstance(value, (list, RedisList)):
-        value[:] = [part for part in value if strip(part, depth + 1, outer)]
-    elif isinstance(value, tuple):
-        for part in value:
-            strip(part, depth + 1, outer)
-    elif isinstance(value, (RedisSet, SortedSet)):
-        for member, part in list(parts(value)):
-            if not (storable_key(member) and storable(part)):
-                value.discard(member)
-    return storable(value)

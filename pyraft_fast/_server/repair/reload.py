@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.state.repairs import nothing_to_accept
-from pyraft_fast._commands.state.value_check import remove_unstorable
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.cluster.availability import Availability
@@ -160,9 +159,9 @@ class Reload:
 
     def allow_snapshot(self) -> None:
         """A repair depends on a snapshot of this node's data, so no value may prevent that."""
-        for store in self._host.store.databases.all():
-            for fault in remove_unstorable(store):
-                self._host.log_error(f"{fault}; it was removed to allow a snapshot")
+        databases = self._host.store.databases
+        for store in databases.selectable():
+            databases.full_checks.prune(store)
 
     def _say(self, log: Callable[[str], None], text: str) -> None:
         if text != self._said:

@@ -19,6 +19,7 @@ from typing import Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.repairs import RECURS_MS, REPAIR, SCRIPTS, Declaration
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.digests.guard import CURE
@@ -162,13 +163,14 @@ class Repair:
         culprit = self._culprit()
         if is_majority and self._host.store.level < rules.RECURRING_DIFFERENCES:
             culprit = ""  # this repair does not wait for the level
+        suspended = "" if culprit == FULL_CHECK else culprit
         if is_majority:
             text = f"{cause} on {nodes(differing)}, so the majority's data count"
-            if self._repairs.is_suspect(culprit):
+            if self._repairs.is_suspect(suspended):
                 text += f"; {culprit!r} was suspended, because it has differed before"
         else:
             text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
-            text += f"; {culprit!r} was suspended" if culprit else ""
+            text += f"; {culprit!r} was suspended" if suspended else ""
         declaration = Declaration(
             self._repairs.count + 1, self._clocks.now_ms() + VALID_MS, nid, track.index,
             [*track.saved()], is_majority, culprit, text,
@@ -183,6 +185,8 @@ class Repair:
         """
         found, versions = self._guard.search.names, self._versions
         first = found[0] if found else ""
+        if first.startswith(FULL_CHECK):
+            return FULL_CHECK
         if any(f":{key}".endswith(f":{first}") for key in versions.mine.offers):
             return "" if versions.machines.machine_of(first) else first
         return next((name for name in found if name.startswith(SCRIPTS)), "")

@@ -8,8 +8,11 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.clocks import Clocks
+from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.digests.check_scheduler import CheckScheduler
 from pyraft_fast._server.digests.guard import Guard
 from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.host import Host
@@ -41,7 +44,9 @@ class TimedParts(Protocol):
     read_queue: ReadQueue
     reader: Reader
     applier: Applier
+    roles: Roles
     clocks: Clocks
+    availability: Availability
     guard: Guard
     outcomes: OutcomeLog
     memory: Memory
@@ -62,6 +67,7 @@ class Housekeeping:
         self._repair, self.arm = repair, arm
         self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
         self._swept_index = 0
+        self._checks = CheckScheduler(host.store, parts.versions.propose)
 
     def begin(self) -> None:
         self._repair.begin()
@@ -113,6 +119,14 @@ class Housekeeping:
         parts.takeover.second_passed(peers)
         with parts.read_queue.lock:  # it packs values
             self._host.store.databases.second_passed()
+        self._schedule_checks()
+
+    def _schedule_checks(self) -> None:
+        parts = self._parts
+        is_current = parts.state.is_whole() and parts.availability.is_current
+        is_serving = is_current and parts.proposer.serving and not parts.guard.is_undecided
+        is_leader = parts.roles.current.role == "leader"
+        self._checks.second_passed(is_serving, is_leader, parts.clocks.now_ms())
 
     def _run_jobs(self) -> None:
         with self._host.data_lock:

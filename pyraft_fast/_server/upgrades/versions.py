@@ -44,7 +44,8 @@ from pyraft_fast._commands.state.agreement import (
     unpinned,
 )
 from pyraft_fast._commands.state.computed import PART, do_part
-from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count
+from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count, do_full_check
+from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.repairs import REPAIR, do_repair
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.ttl_pause import EXTEND, do_extend
@@ -620,6 +621,7 @@ SYSTEM: Final[dict[str, Function]] = {
     AGREE: do_agree,
     **dict.fromkeys(NEEDS_RELEASE.values(), lambda node, words: None),
     REPAIR: do_repair,
+    FULL_CHECK: do_full_check,
     PART: do_part,
     EXTEND: do_extend,
     MEMORY_IS_FULL: do_memory_is_full,

@@ -125,7 +125,7 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
         found.append(f"Stopped after writing: {', '.join(info['scripts_stopped'])}; see the log.")
     if info["commands_isolated"]:
         found.append(f"Crashed or hung: {', '.join(info['commands_isolated'])}; see the log.")
-    for name in ("migrations_failed", "machines_waiting", "machines_refused"):
+    for name in ("migrations_failed", "machines_waiting", "machines_refused", "values_unstorable"):
         found += [f"{info[name]}."] if info.get(name) else []
     for kind in ("failing", "held"):
         if fields := [timer["field"] for timer in info["timers"] if timer[kind]]:

@@ -11,6 +11,7 @@ from ssl import SSLError
 from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.admin.info import DOWN_MS
+from pyraft_fast._commands.state.full_checks import WAY_OUT
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
@@ -32,6 +33,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
         "these scripts were stopped after they had written; check their keys, and send "
         "RAFT.REPAIR CLEAR"
     ),
+    "raft_values_unstorable": f"these values make snapshots and backups fail; {WAY_OUT}",
     "raft_commands_isolated": "these commands have crashed or hung, and are tested before they run",
     "raft_migrations_failed": "the new release cannot take over",
     "raft_machines_waiting": "a node's own calls are refused until the cluster runs its release",

@@ -7,6 +7,7 @@ import enum
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable
 from decimal import Decimal
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -15,6 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast._commands.data import lists, strings
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.codes import freeze, thaw
 from pyraft_fast._commands.state.store import Store
@@ -22,6 +24,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.types import RedisList, RedisSet, SetReply, SortedSet, TreeNode
 from pyraft_fast._native import _entry, _keyspace
 from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol._plain import pack_plain
 from tests.support.samples import sample
 
 DAY = datetime.date(2026, 1, 2)
@@ -204,6 +207,81 @@ def test_a_refused_value_would_not_survive_a_snapshot(value: Any) -> None:
         except CommandError:
             return
         assert repr(after) != repr(value) or "nan" in repr(value)
+
+
+def full_digest(value: Any) -> int:
+    data = _keyspace.Keyspace()
+    data["k"] = value
+    return _keyspace.FullCheck(data, "k", 10_000).digest
+
+
+@given(VALUES)
+def test_a_snapshot_does_not_change_the_digest_of_a_full_check(value: Any) -> None:
+    if _keyspace.storable(value):
+        value = [value, {Color.RED: (Size.LARGE, "\udcc3\udca9")}]
+        assert full_digest(reloaded(value)) == full_digest(value) != full_digest(value[:1])
+
+
+def test_a_full_check_ends_on_endless_values() -> None:
+    assert full_digest(looped()) == full_digest(doubled(40)) == 0
+
+
+# Enums
+
+
+class Size(enum.IntEnum):
+    LARGE = 3
+
+
+def enum_node() -> Node:
+    node = Node()
+    node.store.agree(Agreement(level=rules.STORED_ENUMS))
+    return node
+
+
+SHAPES: dict[str, Callable[[Any, Any], Any]] = {
+    "text": lambda color, size: color,
+    "number": lambda color, size: size,
+    "record": lambda color, size: {"color": color, "sizes": [size]},
+    "keys": lambda color, size: {color: 1, "other": 2, (size, "a"): 3},
+    "tuples": lambda color, size: (color, (size, [color])),
+    "ours": lambda color, size: [RedisList([color]), RedisSet([size]), TreeNode(a=color)],
+}
+
+
+@pytest.mark.parametrize("name", SHAPES)
+def test_members_of_enums_are_stored_as_their_values(name: str) -> None:
+    node, make = enum_node(), partial(SHAPES[name], Color.RED, Size.LARGE)
+    node.data.update(small={}, large={f"n{number}": {} for number in range(500)})
+
+    def do(node: Node, words: list[Any]) -> None:
+        node.data["whole"] = make()
+        node.data["small"]["in"] = make()
+        node.data["large"]["n7"]["in"] = make()
+        node.data["large"]["n8"]["in"] = make()
+
+    run(node, do, "n7")
+    expected, large = repr(SHAPES[name]("red", 3)), node.data["large"]
+    assert repr(node.data["whole"]) == repr(node.data["small"]["in"]) == expected
+    assert repr(large["n7"]["in"]) == repr(reloaded(large)["n8"]["in"]) == expected
+    assert list(node.store.tracker.stored.unchecked) == ["large"]
+    node.store.databases.full_checks.run(node.store, ["large"])
+    assert repr(large["n8"]["in"]) == expected
+
+
+def test_a_member_reaches_another_process_as_its_value() -> None:
+    assert pack_plain([Color.RED, Size.LARGE]) == pack_plain(["red", 3])
+
+
+def test_the_programs_own_container_keeps_its_members() -> None:
+    node, defaults = enum_node(), {"color": Color.RED}
+    run(node, lambda node, words: node.data.update(k=[defaults]))
+    assert type(node.data["k"][0]["color"]) is str and defaults["color"] is Color.RED
+
+
+def test_a_member_that_does_not_equal_its_value_is_refused() -> None:
+    with pytest.raises(TypeError, match=r"type Bare cannot be stored, at \[1\]"):
+        run(enum_node(), put, "k", [Color.RED, enum.Enum("Bare", {"A": "a"}).A])
 
 
 # In-place changes

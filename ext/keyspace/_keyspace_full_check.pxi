@@ -1,0 +1,84 @@
+# Walks all of a stored value, for `_commands.state.full_checks`. Included by _keyspace.pyx.
+#
+# Unlike a command's digest, this one covers data of any age, which one node may have from the log
+# and another from a snapshot. So it ignores what a snapshot or packing may change: the class of a
+# list or dict, whether a value is a member of an enum, and how a text is split into characters.
+
+cdef enum:
+    BYTES_PER_VALUE = 128  # of a text, which take about as long as one more value
+
+
+@cython.final
+cdef class FullCheck:
+    """Digests the value at a key, and replaces the members of enums in it.
+
+    It gives up at a cycle or after `values_max` values. `digest` is then 0, and `values` is more
+    than that limit. Both are the same on all nodes that have the same data.
+    """
+
+    cdef readonly u64 digest
+    cdef readonly Py_ssize_t values
+    cdef readonly bint has_unstorable
+    cdef bint has_enums
+    cdef Py_ssize_t values_max
+
+    def __init__(self, Keyspace data not None, key, Py_ssize_t values_max, /):
+        self.values_max = values_max
+        self.digest = self.visit(data.get_unpacked(key), 0)
+        if self.values > values_max:
+            self.digest = 0
+        elif self.has_enums and nature(data.live(key)) == HOLDER:
+            replace_enums(data, key, None)
+
+    cdef u64 visit(self, object value, int depth) except? 0:
+        cdef int kind = nature(value)
+        if kind == HOLDER:
+            return self.visit_container(value, depth)
+        if kind == WRONG and is_enum(value):
+            self.has_enums = True
+            value = scalar_of(value)
+        elif kind == WRONG:
+            self.has_unstorable = True
+            value = rejoined(value) if type(value) is str else None
+        if type(value) is str or type(value) is bytes:
+            self.values += len(value) // BYTES_PER_VALUE
+        return walk(value, WHOLE) if self.values <= self.values_max else 0
+
+    cdef u64 visit_container(self, object value, int depth) except? 0:
+        cdef int form = form_of(value)
+        cdef u64 state = IS_LIST
+        if depth >= NESTED_MAX:
+            self.has_unstorable = True
+            self.values += self.values_max + 1
+            return 0
+        items = inside(value) if form == FORM_ITEMS or form == FORM_SCORES else value
+        self.values += len(items)
+        if self.values > self.values_max:
+            return 0
+        if PyDict_Check(items):
+            return self.visit_entries(items, depth, form == FORM_SCORES)
+        for item in items:
+            state = mixed(state, self.visit(item, depth + 1))
+            if self.values > self.values_max:
+                break
+        return state
+
+    cdef u64 visit_entries(self, object entries, int depth, bint has_scores) except? 0:
+        cdef Py_ssize_t at = 0
+        cdef PyObject* key
+        cdef PyObject* entry
+        cdef u64 total = 0
+        while self.values <= self.values_max and PyDict_Next(entries, &at, &key, &entry):
+            name, item = <object> key, <object> entry  # held, as in `mapping`
+            if has_scores:
+                item = float(item) or 0.0  # as a snapshot has it, and with one kind of zero
+            total += mixed(self.visit(name, depth + 1), self.visit(item, depth + 1))
+        return mixed(IS_DICT, total)
+
+
+cdef object rejoined(str text):
+    """A text as it comes back from a snapshot, or None if it cannot be written."""
+    try:
+        return text.encode("utf-8", "surrogateescape").decode("utf-8", "surrogateescape")
+    except UnicodeEncodeError:
+        return None

@@ -1,0 +1,101 @@
+"""Checks large containers in full, a little after write handlers have fetched them.
+
+A handler's own check and digest see only a few entries of a large container, and note its key
+(`StoredContainers.unchecked`). `_server.digests.check_scheduler` proposes an entry with such keys.
+Every node then digests their values, replaces the members of enums, and looks for values that
+cannot be stored.
+
+The notes and the faults belong to one node, and are in no snapshot. So the entry's outcome depends
+only on its words and the data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from pyraft_fast._commands.state.interfaces import Database, Key
+from pyraft_fast._commands.state.unstorable import SHOWN_MAX, snapshot_fault, strip
+from pyraft_fast._loggers import get_logger
+from pyraft_fast._native._keyspace import FullCheck, Outcome, digest, mix, storable_with_enums
+
+logger = get_logger(__name__)
+
+FULL_CHECK: Final = "full check"  # the name of the entry, and the start of its outcomes' names
+VALUES_MAX: Final = 1_000_000  # in one container; a larger one would hold up clients for too long
+ENTRY_VALUES_MAX: Final = 100_000  # then the entry's other keys wait for the next one
+KEY_COST: Final = 50  # in values
+FAULT_COST: Final = 10  # describing a fault takes this many times as long as a check
+FAULTS_MAX: Final = 10  # that a node remembers
+OVERSIZED_MAX: Final = 10  # keys that it warns of
+WAY_OUT: Final = "overwrite them or remove them with RAFT.REPAIR PRUNE, and then fix the handler"
+
+
+def name_of(store: Database, key: Key) -> str:
+    """Name a key in a message."""
+    name = f"key {key!r:.{SHOWN_MAX}}"
+    return f"{name} in database {store.number}" if store.number else name
+
+
+class FullChecks:
+    """Runs the checks of one node, and remembers what they have found."""
+
+    def __init__(self, outcome: Outcome) -> None:
+        self._outcome = outcome
+        self._oversized: set[str] = set()
+        self.faults: dict[tuple[int | str, Key], str] = {}  # by database and key
+        self.cost = 0  # in values; the scheduler takes it off as time passes
+
+    def run(self, store: Database, keys: Iterable[Key]) -> None:
+        """Apply an entry."""
+        values = 0
+        for key in keys:
+            values += self._check(store, key)
+            if values > ENTRY_VALUES_MAX:
+                break
+
+    def _check(self, store: Database, key: Key) -> int:
+        """Check one key, and return how many values that took."""
+        name = name_of(store, key)
+        handlers = sorted(filter(None, store.tracker.stored.unchecked.pop(key, ())))
+        suspects = f" after {', '.join(handlers)}" if handlers else ""
+        check = FullCheck(store.data, key, VALUES_MAX)
+        self._outcome.add_check(f"{FULL_CHECK} of {name}{suspects}", mix(digest(key), check.digest))
+        cost = KEY_COST + min(check.values, VALUES_MAX)
+        fault = ""
+        if check.has_unstorable:
+            cost *= FAULT_COST
+            fault = snapshot_fault(store.data.get_unpacked(key))
+        elif check.values > VALUES_MAX:
+            self._warn_of_size(name)
+        self.cost += cost
+        self._note_fault((store.number, key), fault and f"{name}: {fault}")
+        return check.values
+
+    def _note_fault(self, place: tuple[int | str, Key], fault: str) -> None:
+        known = self.faults.pop(place, None)
+        if fault and len(self.faults) < FAULTS_MAX:
+            self.faults[place] = fault
+            if fault != known:
+                logger.error("%s. Such values make snapshots and backups fail; %s", fault, WAY_OUT)
+
+    def _warn_of_size(self, name: str) -> None:
+        if name not in self._oversized and len(self._oversized) < OVERSIZED_MAX:
+            self._oversized.add(name)
+            logger.warning(
+                "%s is too large to be checked in full, so a handler's mistake in it can go "
+                "unnoticed; give each record its own key",
+                name,
+            )
+
+    def prune(self, store: Database) -> list[Key]:
+        """Remove the values that make snapshots fail from a database, and return their keys."""
+        keys = []
+        for key, value in list(dict.items(store.data)):  # packed values can all be stored
+            if fault := snapshot_fault(value):
+                strip(value, storable_with_enums, 0, ())
+                name = name_of(store, key)
+                logger.error("%s: %s; it was removed to allow a snapshot", name, fault)
+                self.faults.pop((store.number, key), None)
+                keys.append(key)
+        return keys

@@ -1,0 +1,186 @@
+"""A handler's mistake deep in a large container is found a little later, and nothing else is."""
+
+from __future__ import annotations
+
+import datetime
+import enum
+import re
+
+import pytest
+
+from pyraft_fast import raft
+from pyraft_fast._commands.state import full_checks
+from pyraft_fast._server.digests import check_scheduler
+from pyraft_fast._tools.console.status import PROBLEMS
+from tests.sim.cluster import Cluster
+
+
+class State(str, enum.Enum):
+    PAID = "paid"
+
+
+class Rank(enum.IntEnum):
+    HIGH = 3
+
+
+@raft.callers_database
+def fill(node, words):
+    node.data["orders"] = {f"order:{number}": {"state": "new"} for number in range(500)}
+    node.data["flat"] = {f"order:{number}": "new" for number in range(500)}
+
+
+@raft.callers_database
+def put(node, words):
+    values = {
+        "enum": State.PAID,
+        "date": datetime.date(2026, 1, 2),
+        "cycle": node.data["orders"],
+        "nid": node.nid,
+        "minority": node.nid == words[-1],
+    }
+    node.data["orders"][f"order:{words[1]}"]["state"] = values[words[2]]
+
+
+def put_flat(node, words):
+    node.data["flat"].update({"order:7": State.PAID, "order:8": Rank.HIGH})
+
+
+def read_flat(node, words):
+    return repr(node.call("hmget", "flat", "order:7", "order:8"))
+
+
+def prepare(node):
+    for handler in (fill, put, put_flat, read_flat):
+        node.worker.handler[handler.__name__] = [handler, "we", 0, 3]
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(prepare=prepare) as cluster:
+        cluster.run_until(lambda: not cluster.client().send("fill").error)
+        yield cluster
+
+
+def states(cluster, database=0):
+    stores = [node.host.store.databases.enter(database) for node in cluster.nodes]
+    return {repr(store.data.get("orders", {}).get("order:250")) for store in stores}
+
+
+def wait_for_repair(cluster, count=1, seconds=5):
+    def is_repaired():
+        return all(node.info["repairs_uncleared"] == count for node in cluster.nodes)
+
+    cluster.simulation.diverging.struck = cluster.now  # the alarm is expected
+    cluster.run_until(is_repaired, seconds=seconds)
+    cluster.wait_ready()
+
+
+def restart_from_snapshot(cluster, node):
+    cluster.client(node).call("get", "current")
+    cluster.client(node).call("save")
+    cluster.kill(node)
+    cluster.wait_ready(cluster.start(node))
+
+
+@pytest.mark.parametrize("database", [0, 3])
+def test_a_difference_is_repaired_and_named(cluster, database):
+    client = cluster.client()
+    client.call("select", database)
+    client.call("fill")
+    client.call("put", 250, "nid")
+    wait_for_repair(cluster)
+    assert len(states(cluster, database)) == 1
+    info = cluster.leader().info
+    assert re.search("key 'orders'.* after put", info["last_repair"])
+    assert "suspended" not in info["last_repair"] and not info["commands_suspended"]
+
+
+def test_a_repeated_difference_stops_no_node_and_is_repaired_once_a_minute(cluster):
+    odd = cluster.follower()
+    cluster.client().call("put", 250, "minority", odd.nid)
+    wait_for_repair(cluster)
+    began = cluster.now
+    cluster.client().call("put", 250, "minority", odd.nid)
+    wait_for_repair(cluster, 2, seconds=70)
+    assert cluster.now - began > 50
+    assert states(cluster) == {"{'state': False}"}
+
+
+def test_followers_ask_for_the_check_that_the_leader_does_not_know_of(cluster):
+    cluster.client().call("put", 250, "nid")
+    cluster.leader().host.store.tracker.stored.unchecked.clear()  # as after a restart
+    wait_for_repair(cluster, seconds=check_scheduler.OVERDUE_SECONDS + 5)
+    assert len(states(cluster)) == 1
+
+
+def test_a_new_leader_checks_what_the_old_one_has_left(cluster):
+    cluster.client().call("put", 250, "date")
+    cluster.kill(cluster.leader())
+    leader = cluster.leader()
+    cluster.run_until(lambda: leader.info["values_unstorable"], seconds=3)
+
+
+def test_an_enum_is_its_value_on_a_node_that_restarts_before_the_check(cluster):
+    checks = cluster.leader().host.store.databases.full_checks
+    checks.cost = 10**9
+    client, restarted = cluster.client(), cluster.follower()
+    client.call("put", 250, "enum")
+    client.call("put_flat")
+    restart_from_snapshot(cluster, restarted)
+    assert len(states(cluster)) == 2
+    script = "return cjson.encode(redis.call('hmget', 'flat', 'order:7', 'order:8'))"
+    for words in (
+        ("hgetall", "flat"),
+        ("hstrlen", "flat", "order:7"),
+        ("dump", "flat"),
+        ("eval", script, 0),
+        ("read_flat",),
+        ("copy", "orders", "copy", "replace"),
+    ):
+        assert client.call(*words) == cluster.client(restarted).call(*words), words
+    assert client.call("hincrby", "flat", "order:8", 1) == 4
+    checks.cost = 0
+    cluster.run_until(lambda: states(cluster) == {"{'state': 'paid'}"})
+    index = cluster.leader().info["index"]
+    cluster.run_until(lambda: restarted.info["digests_agreed_by_all"] >= index)
+
+
+@pytest.mark.parametrize("value", ["date", "cycle"])
+def test_the_advice_about_an_unstorable_value_works(cluster, value):
+    client = cluster.client()
+    client.call("put", 100, value)
+    cluster.run_until(lambda: all(node.info["values_unstorable"] for node in cluster.nodes))
+    shown = r"raft_values_unstorable:key 'orders': .* at \['order:100'\]\['state'\]"
+    assert re.search(shown, client.call("info", "raft"))
+    client.call("put", 250, "enum")
+    client.call(*re.search(r"RAFT\.\w+ \w+", PROBLEMS["raft_values_unstorable"])[0].split())
+    for node in cluster.nodes:
+        cluster.run_until(lambda node=node: not node.info["values_unstorable"])
+        restart_from_snapshot(cluster, node)
+    assert states(cluster) == {"{'state': 'paid'}"}
+
+
+@pytest.mark.parametrize("words", [("put", 100, "enum"), ("hdel", "orders", "order:100")])
+def test_overwriting_an_unstorable_value_ends_the_warning(cluster, words):
+    leader = cluster.leader()
+    cluster.client().call("put", 100, "date")
+    cluster.run_until(lambda: leader.info["values_unstorable"])
+    cluster.client().call(*words)
+    cluster.run_until(lambda: not leader.info["values_unstorable"], seconds=12)
+
+
+def test_a_container_beyond_the_limit_is_named_in_the_log(cluster, monkeypatch):
+    warnings = []
+    monkeypatch.setattr(full_checks, "VALUES_MAX", 900)
+    monkeypatch.setattr(full_checks.logger, "warning", lambda text, name: warnings.append(name))
+    cluster.client().call("put", 250, "nid")
+    cluster.run_until(lambda: warnings == ["key 'orders'"] * 3)
+
+
+def test_checks_keep_to_their_share_of_the_time(cluster, monkeypatch):
+    monkeypatch.setattr(check_scheduler, "VALUES_PER_SECOND", 250)
+    for _ in range(2):
+        began = cluster.now
+        cluster.client().call("put", 250, "enum")
+        cluster.run_until(lambda: states(cluster) == {"{'state': 'paid'}"})
+    assert 4 < cluster.now - began < 6
