@@ -35,6 +35,7 @@ from pyraft_fast._commands.handlers import numbers
 from pyraft_fast._commands.handlers.calls import HandlerRun, plain_reply, words_of
 from pyraft_fast._commands.handlers.signatures import table_of
 from pyraft_fast._commands.lua.interface import is_callable_from_script
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
 from pyraft_fast._commands.state.handler_warnings import TUPLE_ARGUMENT
 from pyraft_fast._config.address import parse_address
@@ -46,7 +47,15 @@ from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.restore import import_snapshot, locate
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
-from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, WrongPass, own
+from pyraft_fast.errors import (
+    ConfigError,
+    CrossSlot,
+    RaftException,
+    StartError,
+    TryAgain,
+    WrongPass,
+    own,
+)
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
 from pyraft_fast.machines._changes import Changes, Condition, until
@@ -101,7 +110,12 @@ class RaftNode(NodeContextManager):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         settings = self.settings = Settings(*args, **kwargs)
         if settings.group_count > 1 and settings.group_number is None:
-            raise ConfigError("a node inside a program belongs to one group; name it with --group")
+            raise ConfigError(
+                "--groups starts a program for each group only from its own command line; this "
+                "node belongs to one group, so name it with --group"
+            )
+        if settings.group_number:  # all groups run the same program, and these stay in group 0
+            settings.machines = settings.leader_tasks = ()
         if settings.zookeeper_port:
             _add_zookeeper(settings, settings.zookeeper_port)
         self.nid, self.addr = settings.nid, settings.addr
@@ -198,6 +212,9 @@ class RaftNode(NodeContextManager):
         function: Callable[..., Any] = entry[0] if isinstance(entry, (list, tuple)) else entry
         if self.store.tracker.runs_handler():  # elsewhere it may be meant for a table
             function = numbers.checked(name, function)
+            router: Any = self.command_gate.router
+            if router is not None and name.lower() in SPECS:
+                function = partial(router.run_function, SPECS[name.lower()], function)
         return function
 
     # Machines
@@ -249,7 +266,15 @@ class RaftNode(NodeContextManager):
     # Routes hold on to these two, and a test cluster may replace what they use later.
 
     def _find(self, machine: type[Machine]) -> Machine:
-        return self.machines.find(machine)
+        try:
+            return self.machines.find(machine)
+        except ConfigError:
+            if not self.settings.group_number:
+                raise
+        raise ConfigError(
+            f"machines run only in group 0, so call {machine.__name__} through a Client, or only "
+            "where node.settings.group_number is 0"
+        )
 
     def _ask(
         self, words: list[Any], blocks: bool = False, level: ReadLevel | None = None,
@@ -353,6 +378,8 @@ class RaftNode(NodeContextManager):
         except RaftException as error:
             if strict:
                 raise
+            if isinstance(error, CrossSlot) and self.store.tracker.runs_handler():
+                raise  # as a falsy value, it would pass for a missing key
             is_value = not self.engine.in_loop() or self.store.behaviour.guards_handlers
             return own(error, is_value)
 

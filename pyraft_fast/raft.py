@@ -41,7 +41,7 @@ from pyraft_fast._deferred import DeferredNode
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._node.never_started import expect_start
 from pyraft_fast._server.process.log_output import file_handler, handler_for
-from pyraft_fast._server.sharding.interface import is_launched
+from pyraft_fast._server.sharding.interface import is_launched, launch_groups
 from pyraft_fast._storage import names
 from pyraft_fast._storage.manifest import forget_log
 from pyraft_fast._version import VERSION
@@ -228,6 +228,9 @@ def parse_default_args(
 
     Returns the namespace with `nid` filled in and `ensemble_map` ({nid: "host:port"}) added.
     Usage errors end the program with status 2, as argparse does.
+
+    If the program's own command line has `--groups` and no `--group`, this does not return. It runs
+    the program once for each group, and exits when they have ended.
     """
     add_default_flags(parser)
     args = parser.parse_args(argv)
@@ -261,8 +264,22 @@ def parse_default_args(
     _warn_of_neighbours(checked)
     args.addr = str(args.addr)
     if argv is None:
+        _launch_groups(parser, args)
         expect_start()
     return args
+
+
+def _launch_groups(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
+    """Under `--groups`, run this program once for each group, and then exit."""
+    has_groups = getattr(args, "raft_group_count", 1) > 1
+    if not has_groups or getattr(args, "raft_group_number", None) is not None or is_launched():
+        return
+    try:
+        raise SystemExit(launch_groups(sys.argv[1:], args))
+    except ConfigError as error:
+        parser.error(str(error))
+    except RaftException as error:
+        raise SystemExit(f"pyraft-fast: {error}") from None
 
 
 def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
@@ -426,7 +443,10 @@ def make_default_node(
             advice=REDIS_FLAGS,
         )
     if variable is None:
-        return node_of(parse_default_args(parser, argv), machines, leader_tasks, handlers)
+        args = parse_default_args(parser, argv)
+        if argv == sys.argv[1:]:
+            _launch_groups(parser, args)
+        return node_of(args, machines, leader_tasks, handlers)
 
     def build() -> RaftNode:
         flags = _flags_in(variable)

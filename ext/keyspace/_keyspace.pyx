@@ -83,6 +83,7 @@ include "_growing.pxi"
 
 cdef class Keyspace(GrowingDict)
 
+include "_keyspace_slots.pxi"
 include "_keyspace_storable.pxi"
 include "_keyspace_packed.pxi"
 include "_keyspace_strings.pxi"
@@ -109,6 +110,7 @@ cdef class KeyTracker:
     cdef public bint is_applying  # an entry or a snapshot, which saves the call of `is_in_programs`
     cdef bint checks_values  # a program's write handler is running, so `stored` checks them
     cdef readonly StoredContainers stored
+    cdef readonly SlotGuard guard
     cdef readonly object handler  # the name of the plain handler that is running, or None
     cdef readonly u64 handler_calls  # tells one long call from many short ones
     cdef object calls  # runs its `node.call`s, or None before the first
@@ -138,11 +140,16 @@ cdef class KeyTracker:
     def __cinit__(self):
         self.log = []
         self.stored = StoredContainers()
+        self.guard = SlotGuard()
         self.written = {}
         self.fetched = {}
         self.hits = {}
         self.copies = {}
         self.read_copies = {}
+
+    def share_guard(self, KeyTracker other not None, /):
+        """Use the guard of another database."""
+        self.guard = other.guard
 
     def reserve(self, is_in_programs, /):
         """Let only this thread change the data, or with None, all threads again."""
@@ -263,15 +270,18 @@ cdef class KeyTracker:
         """
         cdef bint checks_values = self.checks_values
         cdef dict touched_keys = self.touched_keys
+        cdef bint is_guarded = self.guard.is_on
         if not self.runs_handler():
             return NotImplemented
         if self.calls is None:
             self.calls = make_run(node, checks_values)
         self.checks_values, self.touched_keys = False, None
+        self.guard.is_on = False  # the gate checks the command, and a move repeats it
         try:
             return self.calls.perform(words)
         finally:
             self.checks_values, self.touched_keys = checks_values, touched_keys
+            self.guard.is_on = is_guarded
 
     def confirm_no_expiry(self, key, /):
         """The running handler has said that this key is not to expire, so it needs no warning."""
@@ -355,7 +365,7 @@ cdef class KeyTracker:
             self.owner != 0 and not (self.is_applying or self.keeping()) and self.is_in_programs()
         ):
             self.refuse(what)
-        return 0
+        return self.guard.change(what)
 
     cdef inline bint is_stranger(self) noexcept:
         return self.owner != 0 and self.owner != PyThread_get_thread_ident()
@@ -664,6 +674,7 @@ cdef class Keyspace(GrowingDict):
         If the key is missing, that is an empty view of `new_kind`, unless `new_kind` is None. Its
         first change creates the key.
         """
+        self.tracker.guard.change(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             if new_kind is None or self.warm_max < 0 or self.tracker.needs_value(key):
@@ -678,6 +689,7 @@ cdef class Keyspace(GrowingDict):
 
     def pairs(self, /):
         """All keys and values, for reading only."""
+        self.tracker.guard.walk()
         return [
             (key, thawed(value) if is_packed(<PyObject*> value) else value)
             for key, value in dict.items(self)
@@ -709,19 +721,31 @@ cdef class Keyspace(GrowingDict):
 
     # The dict interface
 
+    def __contains__(self, key, /):
+        self.tracker.guard.read(key)
+        return PyDict_Contains(self, key)
+
+    def __len__(self):
+        if self.deadlines is not None:  # setting a deadline counts the others
+            self.tracker.guard.walk()
+        return PyDict_Size(self)
+
     def __iter__(self):
         """Iterate over the keys. Overriding this makes `dict(keyspace)` use `__getitem__`."""
+        self.tracker.guard.walk()
         if self.tracker.is_stranger():
             return remaining_keys(self, list(dict.keys(self)))
         return dict.__iter__(self)
 
     def __reversed__(self):
+        self.tracker.guard.walk()
         if self.tracker.is_stranger():
             return remaining_keys(self, list(_dict_reversed(self)))
         return _dict_reversed(self)
 
     def keys(self, /):
         """As `dict.keys`."""
+        self.tracker.guard.walk()
         return LiveKeys(self) if self.tracker.is_stranger() else dict.keys(self)
 
     def __eq__(self, other, /):
@@ -768,6 +792,7 @@ cdef class Keyspace(GrowingDict):
 
     cdef object fetched(self, object key, PyObject* found):
         """The value `found` at `key`, as it is handed out and tracked."""
+        self.tracker.guard.change(key)
         value = self.held(key, found)
         if self.tracker.is_sealed() and not is_fixed(<PyObject*> value):
             return self.tracker.copy_of(key, value)
@@ -777,6 +802,7 @@ cdef class Keyspace(GrowingDict):
         return given
 
     def __getitem__(self, key, /):
+        self.tracker.guard.read(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             raise KeyError(key)
@@ -786,6 +812,7 @@ cdef class Keyspace(GrowingDict):
 
     def get(self, key, default=None, /):
         """As `dict.get`."""
+        self.tracker.guard.read(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             return default
@@ -795,6 +822,7 @@ cdef class Keyspace(GrowingDict):
 
     def get_for_update(self, key, bint is_digested, /):
         """Like `get`, for built-in handlers that may change a container in place."""
+        self.tracker.guard.change(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         return None if found is NULL else self.lent(key, self.held(key, found), is_digested)
 
@@ -859,6 +887,7 @@ cdef class Keyspace(GrowingDict):
 
     def pop(self, key, default=_nothing, /):
         """As `dict.pop`."""
+        self.tracker.guard.read(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             if default is _nothing:
@@ -877,6 +906,7 @@ cdef class Keyspace(GrowingDict):
 
     def popitem(self, /):
         """As `dict.popitem`."""
+        self.tracker.guard.walk()
         self.tracker.check_change("popitem")
         self.stay()  # the entry's position may be reused
         item = dict.popitem(self)
@@ -906,7 +936,7 @@ cdef class Keyspace(GrowingDict):
             items = {**items, **kwargs}
         if items:
             self.tracker.check_change(next(iter(items)))
-        if self.tracker.noting():
+        if self.tracker.noting() or self.tracker.guard.is_on:
             for name, item in items.items():
                 self[name] = item
         else:
@@ -919,6 +949,7 @@ cdef class Keyspace(GrowingDict):
 
     def clear(self, /):
         """As `dict.clear`."""
+        self.tracker.guard.walk()
         self.tracker.check_change("clear")
         if self.tracker.noting():
             self.tracker.clearing(self)
@@ -932,6 +963,7 @@ cdef class Keyspace(GrowingDict):
 
     def exchange(self, Keyspace other not None, /):
         """Swap contents with another keyspace, in constant time."""
+        self.tracker.guard.walk()
         if self.tracker.refusing() or other.tracker.refusing():
             self.tracker.refuse("exchange")
         self.tracker.exchange(self, other)
@@ -941,6 +973,7 @@ cdef class Keyspace(GrowingDict):
 
     def values(self, /):
         """As `dict.values`."""
+        self.tracker.guard.walk()
         if self.tracker.is_sealed():
             return {key: self[key] for key in self}.values()
         if self.tracker.noting():
@@ -949,6 +982,7 @@ cdef class Keyspace(GrowingDict):
 
     def items(self, /):
         """As `dict.items`."""
+        self.tracker.guard.walk()
         if self.tracker.is_sealed():
             return {key: self[key] for key in self}.items()
         if self.tracker.noting():

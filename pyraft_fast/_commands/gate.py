@@ -163,7 +163,7 @@ class Gate:
                 return verdict
         if self.router is not None:
             route = command.route
-            if route is None and caller.is_nested:
+            if caller.is_nested:
                 route = self.script_routes.get(command.name)
             if route is not None:
                 is_served = route.is_served(words)

@@ -792,8 +792,6 @@ class Settings:
             raise ConfigError("--zookeeper-port needs a cluster of one group; leave out --groups")
         if bool(self.group_number) != bool(self.group_seeds):
             raise ConfigError("--group-seeds and a --group other than 0 must be given together")
-        if self.group_number and (self.machines or self.leader_tasks):
-            raise ConfigError("typed machines and leader tasks can run only in group 0")
         if (self.password is not None or self.acl_file) and not self.has_secret:
             raise ConfigError("groups with a password also need --cluster-secret-file")
         if (self.tls_port or self.tls_cluster) and not (

@@ -30,7 +30,6 @@ SCRIPT = "return redis.call('set', KEYS[1], ARGV[1])"
 SHA = hashlib.sha1(SCRIPT.encode()).hexdigest()
 NUMBERS, UNTIL_MS = count(1), int(time.time() + 3000) * 1000
 PROGRAM = """
-import sys
 from pyraft_fast import Machine, raft, read, write
 
 class Notes(Machine):
@@ -45,12 +44,12 @@ class Notes(Machine):
         return key in self.notes
 
 def put(node, words):
+    "PUT key value: stores a value."
     node.data[words[1]] = words[2]
     return len(words[2])
 
 node = raft.make_default_node(machines=[Notes])
-if "--group" not in sys.argv:
-    node.worker.handler["put"] = [put, "we", 2, 2]
+node.worker.handler["put"] = [put, "we", 2, 2]
 raise SystemExit(node.run())
 """
 # For each workload: the commands for one key, and their replies.
@@ -115,13 +114,11 @@ def main():
         address = "127.0.0.1", node.port
         clients = [stack.enter_context(socket.create_connection(address)) for _ in range(CLIENTS)]
         control(process, "--instr=on")
-        names = [name for name in WORKLOADS if name != "handler" or "--group" not in command]
-        for name in names:
+        for name in WORKLOADS:
             for depth in (1, 16):
                 print(measure(process, folder, clients, name, depth), flush=True)
         for name in ("SET", "EVALSHA", "handler", "machine"):
-            if name in names:
-                print(measure(process, folder, clients[:1], name, 1), flush=True)
+            print(measure(process, folder, clients[:1], name, 1), flush=True)
         listener = stack.enter_context(socket.create_connection(address))
         listener.sendall(b"HELLO 3\r\nCLIENT TRACKING ON BCAST\r\n")
         print(measure(process, folder, clients, "SET", 16), "with broadcast tracking")

@@ -25,7 +25,7 @@ from pyraft_fast._server.sharding.slots import ALL
 from pyraft_fast._server.sharding.state import FROZEN
 from pyraft_fast.errors import ReplyError
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge
-from tests.sim import checks, lines, machine, patches, programs, run
+from tests.sim import checks, group_handlers, lines, machine, patches, programs, run
 from tests.sim.lines import LOST, is_doubtful
 from tests.sim.loop import World
 from tests.sim.programs import WORKERS
@@ -43,6 +43,7 @@ COLLECTIONS = {
         ["hget", "n"],
     ),
     "list": (["rpush", *BALLAST], ["rpush", "more"], ["llen"]),
+    "record": (["stock", *BALLAST], ["mark"], ["marks"]),
     "zset": (
         ["zadd", *(word for one in BALLAST for word in (0, one))],
         ["zincrby", 1, "n"],
@@ -190,6 +191,11 @@ class Pair:
         if words[1] in COLLECTIONS:
             name, *arguments = COLLECTIONS[words[1]][1 if words[0] == "incr" else 2]
             sent = [name, words[1], *arguments]
+        if words[1] == "record":
+            form = "plain" if form == "script" else form  # scripts cannot call handlers
+        elif form != "script" and self.is_stormy and self.random.random() < 0.3:
+            sent = [self.random.choice(["relay", "borrow"]), words[1], *sent]
+            self.counts["calls through handlers"] += 1
         while True:
             node = node or self.random.choice([one for one in self.machines() if one.service])
             replies = await self.send(node, *self.wrap(form, sent, session, node))
@@ -351,7 +357,7 @@ def simulate(seed):
     make_settings.from_serving = Settings.from_serving
     with contextlib.ExitStack() as stack:
         stack.callback(gc.enable)
-        WORKERS.clear()  # earlier runs have left tables with handlers, which groups refuse
+        WORKERS.clear()  # earlier runs have left tables with handlers that have no keys
         stack.callback(WORKERS.clear)
         stack.callback(logging.disable, logging.root.manager.disable)
         gc.disable()
@@ -364,7 +370,7 @@ def simulate(seed):
             (edits, "PIECE_ITEMS", 5), (edits, "PIECE_BYTES", (1000, 32)[seed % 4 // 2]),
             (mover, "PAGE_KEYS", 4), (mover, "RETRY_SECONDS", 0.05),
             (agent, "IMPORT_SILENCE_SECONDS", 2.0), (programs, "HANDLERS", ({},)),
-            (programs, "COMMON_HANDLERS", {}),
+            (programs, "COMMON_HANDLERS", group_handlers.HANDLERS),
         ):  # fmt: skip
             stack.enter_context(patch.object(module, name, value))
         try:

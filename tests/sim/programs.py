@@ -6,6 +6,7 @@ import enum
 from typing import Any
 
 from pyraft_fast._commands.handlers.databases import callers_database
+from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.state.rules import STORED_ENUMS
 from pyraft_fast._commands.versions import version
 from pyraft_fast.raft import Key, write_handler
@@ -88,5 +89,6 @@ def new_worker(program: int) -> Any:
     """The same for a node that adds commands of its own."""
     worker = MergedWorker(None, BuiltIn())
     for name, function in {**HANDLERS[program], **COMMON_HANDLERS}.items():
-        worker.handler[name] = function if function is rank else [function, "we", 1, 1]
+        is_entry = isinstance(function, list) or declared(function).is_typed
+        worker.handler[name] = function if is_entry else [function, "we", 1, 1]
     return worker

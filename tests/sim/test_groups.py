@@ -5,15 +5,22 @@ from collections import Counter
 
 import pytest
 
+from pyraft_fast._commands.versions import version
 from pyraft_fast._server.clients import transactions
 from pyraft_fast._server.sharding import chunks, edits, links
 from pyraft_fast._server.sharding.moves import Moves
 from pyraft_fast._server.sharding.router import DirtyKeys, Router
+from tests.sim import machine
 from tests.sim.groups import Pair, simulate
 from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
 
 SETTLE = Moves.do_settle
+RUN_HANDLER = Router.run_handler
+
+
+def never_writes(self, route, writes, *call):
+    return RUN_HANDLER(self, route, False, *call)
 
 
 def never_taken(self, token: str, number: int, message: str) -> bool:
@@ -26,6 +33,7 @@ BUGS = {
     "writes to collections are not repeated": (edits, "effects_of", lambda *_: []),
     "slots are checked only on arrival": (Router, "check", lambda *_: None),
     "EXEC is redirected command by command": (transactions, "REDIRECTIONS", ()),
+    "a handler's changes are not copied": (Router, "run_handler", never_writes),
     "sessions stay behind": (chunks, "_put_sessions", lambda *_: None),
     "the source thaws by itself": (Moves, "do_settle", never_taken),
 }
@@ -36,7 +44,7 @@ def test_histories_are_linearizable_while_slots_move(first):
     seeds = range(first, first + (20 if IS_LONG else 1))
     counts = sum(map(simulate, seeds), Counter())
     assert counts["moves: success"] > len(seeds)
-    assert counts["redirections"] and counts["repeated writes"]
+    assert counts["redirections"] and counts["repeated writes"] and counts["calls through handlers"]
 
 
 @pytest.mark.long
@@ -165,5 +173,68 @@ def test_a_node_that_is_cut_off_from_its_group_changes_nothing_in_others(monkeyp
         (reply,) = await pair.send(lonely, ["function", "flush"])
         assert str(reply).startswith("CLUSTERDOWN")
         assert pair.groups[0].state.directory.version == version
+
+    play(monkeypatch, scene)
+
+
+def install(machines, name, docstring, decorate=lambda function: function):
+    """Give these nodes a handler whose code is always the same."""
+
+    def put(node, words):
+        node.data[words[1]] = words[2]
+        return True
+
+    put.__doc__ = docstring
+    for one in machines:
+        one.host.worker.handler[name] = [decorate(put), "we", 2, 2]
+
+
+@pytest.fixture
+def own_tables(monkeypatch):
+    monkeypatch.setattr(machine, "worker_of", machine.new_worker)
+
+
+def test_nodes_cannot_differ_by_a_docstring(monkeypatch, own_tables):
+    async def scene(pair, first, second):
+        members = pair.groups[0].members()
+        one, other = (member for member in members if member is not first)
+        install(members, "put", "PUT key value: stores it.")
+        await asyncio.sleep(2)
+        install([one], "put", "PUT value key: stores it.")
+        install([other], "put", None)
+        await asyncio.sleep(2)
+        for member in members:
+            assert await pair.send(member, ["put", "b", "a"]) == ["OK"]
+        await asyncio.sleep(1)
+        assert [member.host.data.get("b") for member in members] == ["a"] * 3
+        install(members, "put", None)
+        await asyncio.sleep(2)
+        assert "its keys are not known" in str(await pair.send(first, ["put", "b", "c"]))
+
+    play(monkeypatch, scene)
+
+
+def test_slots_move_only_to_a_group_with_the_same_handlers(monkeypatch, own_tables):
+    async def scene(pair, first, second):
+        source, target = pair.groups
+
+        async def move():
+            await asyncio.sleep(2)
+            node = target.state.directory.groups[1].members[0].id
+            words = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
+            await pair.send(source.leader(), words)
+            while source.state.outgoing:
+                await asyncio.sleep(0.1)
+            return source.state.history[0]
+
+        docstring = "PUT key value: stores it."
+        install(source.members(), "put", docstring, version(2))
+        assert "group 1 lacks handler 'put'" in (await move()).message
+        install(target.members(), "put", docstring)
+        install([second], "put", docstring, version(2))  # version 1 stays in force
+        assert (await move()).phase == "failed"
+        install(target.members(), "put", docstring, version(2))
+        assert (await move()).phase == "success"
+        assert await pair.send(second, ["put", "b", "1"]) == ["OK"]
 
     play(monkeypatch, scene)

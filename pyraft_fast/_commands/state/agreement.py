@@ -40,6 +40,7 @@ NEEDS_RELEASE: Final = {
 AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
+KeyLayout: TypeAlias = tuple[int, ...]  # see `_commands.handlers.key_layouts`
 
 
 class Meaning(NamedTuple):
@@ -48,12 +49,14 @@ class Meaning(NamedTuple):
     If `stated` is true, the program declared the version and we trust it. Otherwise the version is
     1, and handlers are compared by their fingerprints, which are 0 if unknown: by `reach` if both
     have one (`_commands.reach`), or else by `code`. Agreements below level 4 have no `reach`.
+    Those below level 8 have no `layout`, which never tells two versions apart.
     """
 
     version: int
     code: int
     stated: bool
     reach: int = 0
+    layout: KeyLayout = ()
 
     def is_same(self, other: Meaning) -> bool:
         """Whether both versions have the same effect on the data."""
@@ -100,13 +103,17 @@ def read_value(value: list[Any]) -> Meaning | Lacking:
     """Decode one command's part of an agreement. Raises ValueError or TypeError."""
     if value and isinstance(value[0], str):
         return tuple(map(str, value))
-    version, code, stated, reach = value if len(value) > 3 else [*value, 0]
-    return Meaning(int(version), int(code), bool(stated), int(reach))
+    version, code, stated, reach, *layout = value if len(value) > 3 else [*value, 0]
+    return Meaning(int(version), int(code), bool(stated), int(reach), tuple(map(int, layout)))
 
 
 def plain_value(meaning: Meaning | Lacking) -> list[int | str]:
     """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
-    return [*meaning[:3]] if isinstance(meaning, Meaning) and not meaning.reach else [*meaning]
+    if not isinstance(meaning, Meaning):
+        return [*meaning]
+    if meaning.reach or meaning.layout:
+        return [*meaning[:4], *meaning.layout]
+    return [*meaning[:3]]
 
 
 def unpinned(name: str) -> str:

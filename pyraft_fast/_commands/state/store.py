@@ -180,6 +180,8 @@ class Store:
             self.databases = Databases(self)
         else:
             main._others.append(self)
+            if isinstance(number, int):
+                self.tracker.share_guard(main.tracker)
             self.databases = main.databases
             self.background_jobs, self.channels, self.scripts = (
                 main.background_jobs,

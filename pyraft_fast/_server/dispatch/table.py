@@ -14,15 +14,17 @@ from typing import Any, Final, TypeVar
 from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
+from pyraft_fast._commands.handlers.key_layouts import is_data_handler
 from pyraft_fast._commands.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
 from pyraft_fast._commands.state import agreement
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.copies import copy_small
 from pyraft_fast._commands.state.databases import database_at, name_in, within
 from pyraft_fast._commands.state.handler_warnings import OTHER_DATABASE
+from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.watches import EXEC, WATCH
-from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.syntax import ANY, NO_KEYS
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.commands.entries import as_replayed
 from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
@@ -30,7 +32,14 @@ from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, Bound
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.once import wrap_once
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.sharding.interface import Router, slot_checked, slot_checked_entry
+from pyraft_fast._server.sharding.interface import (
+    Router,
+    confined_for_calls,
+    confined_for_log,
+    no_keys,
+    slot_checked,
+    slot_checked_entry,
+)
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 
@@ -138,6 +147,9 @@ class DispatchTable:
                 return self._refusing(spec.name, chosen)
             if chosen is not spec.function:
                 spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
+        spec = confined_for_calls(self.router, spec, worker)
+        if (refusal := self._group_refusal(spec)) is not None:
+            return self._refusing(spec.name, refusal)
         if offset == NOWHERE and (spec.follows_select or not spec.local):
             return self._refusing(name, nowhere())
         is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
@@ -146,6 +158,14 @@ class DispatchTable:
         row = self._for_calls(spec, offset if spec.follows_select else worker)
         self._cache(self._known.setdefault(offset, {}), name, row, version)
         return row
+
+    def _group_refusal(self, spec: CommandSpec) -> RaftException | None:
+        """Why the log of a group would not run a program's write."""
+        if self.router.state is None or not (spec.logged and is_data_handler(spec)):
+            return None
+        if spec.keys == NO_KEYS:
+            return no_keys(spec.name)
+        return self._versions.need(GROUPED_HANDLERS, spec.name)
 
     def _for_calls(self, spec: CommandSpec, offset: int) -> BoundCommand:
         """The row for new calls. A write's function runs only if another handler calls it."""
@@ -158,7 +178,7 @@ class DispatchTable:
         else:
             run = self._inside_of(offset, self._reading(spec, run, offset))
         row = self._row(spec, run)
-        row.offset, row.route = offset, self.router.route(spec.name)
+        row.offset, row.route = offset, self.router.route_of(spec)
         if spec.is_long is not None:
             row.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
         if spec.logged:
@@ -199,12 +219,15 @@ class DispatchTable:
             refusal := self._host.store.databases.repairs.refusal(spec.name)
         ):
             return self._refusing(name, refusal)
+        spec = confined_for_log(self.router, spec, max(0, offset))
         # Digests include the name that is shown.
         shown = name_in(name.lower(), database_at(offset)) if offset < 0 else spec.name
         has_database = spec.source is Source.BUILT_IN or spec.in_callers_database
         # Its EXEC has commands, which are observed.
         if offset == SYSTEM_OFFSET or (offset < 0 and not has_database):
             run = self._checked(shown, spec, spec.function)
+            if is_data_handler(spec) and self._host.store.level >= GROUPED_HANDLERS:
+                run = slot_checked(self.router, spec, run, writes=True)
         else:
             run = self._checked(shown, spec, self._writing(spec, offset))
             run = self._bind(

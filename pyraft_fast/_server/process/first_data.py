@@ -28,7 +28,7 @@ def keep_first_data(node: Any, loaded: str) -> None:
             node.log_warn(f"moved pyraft's files to {kept}; only -l SNAPSHOT loads their data")
         if settings.load and legacy.is_legacy(loaded):
             _replay(node, loaded)
-        elif settings.load or not node.data:
+        elif settings.load or not node.data or settings.group_number:
             return
         else:
             os.makedirs(settings.folder, exist_ok=True)

@@ -139,7 +139,7 @@ class GroupReplica(Replica):
         """Redirect the clients that wait or listen in slots which have left."""
         router, waits = self.router, self._service.waits
         for waiter in list(waits.waiters):
-            slot = router.slot(waiter.row.name, waiter.cmd)
+            slot = router.slot_of_call(waiter.row, waiter.cmd)
             if slot >= 0 and router.table[slot] >= ARRIVING:
                 waits.dismiss(waiter, router.topology.redirect(slot))
         subscriptions.end_sharded(self.host, lambda name: router.table[slot_of(name)] >= ARRIVING)
@@ -207,6 +207,9 @@ class GroupReplica(Replica):
         done = Future(("transfer",))
         self._link.ask(done, ConsensusRequest("transfer", [nid]))
         return done
+
+    def want_level(self, level: int) -> None:
+        self._shard.versions.want(level)
 
     def resume_clients(self) -> None:
         self._service.front.resume()

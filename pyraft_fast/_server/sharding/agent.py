@@ -8,16 +8,21 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.acl import users
+from pyraft_fast._commands.admin.shared_settings import SHARE
+from pyraft_fast._commands.handlers.key_layouts import layout_of
+from pyraft_fast._commands.state.rules import GROUPED_HANDLERS, SCRIPT_BUDGETS
+from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
 from pyraft_fast._commands.words import Words
 from pyraft_fast._serialization import packb
 from pyraft_fast._server.sharding import mover, shared
 from pyraft_fast._server.sharding.entries import BEGIN
 from pyraft_fast._server.sharding.forwarder import Forwarder
 from pyraft_fast._server.sharding.gossip import Gossip, listing_of, member_id
+from pyraft_fast._server.sharding.handler_checks import check_target, own_handlers
+from pyraft_fast._server.sharding.keys import no_keys
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.siblings import Siblings, is_launched
-from pyraft_fast._server.sharding.slot_checks import bypasses_slots
 from pyraft_fast._server.sharding.state import FIRST, State
 from pyraft_fast._server.sharding.trust import ADVICE, Trust
 from pyraft_fast.errors import SURELY_NOT, CommandError, ConfigError, RaftException, Uncertain
@@ -66,7 +71,17 @@ class Agent:
         """Change users, functions or settings in all groups."""
         if words[0] in (users.SET, users.DELETE) and not self.replica.settings.has_secret:
             raise CommandError(f"users could lock the groups out of each other; first {ADVICE}")
-        return self.replica.answer(partial(self.links.call, FIRST, "change", packb(words)))
+        return self.replica.answer(partial(self._change, words))
+
+    async def _change(self, words: Words) -> object:
+        if words[0] == SHARE and BASE_STEPS in words[1]:
+            for group in list(self._router.joined.directory.groups):
+                if await self.links.call(group, "level", kind=int) < SCRIPT_BUDGETS:
+                    raise CommandError(
+                        f"{BASE_STEPS} needs level {SCRIPT_BUDGETS}; finish the upgrade of group "
+                        f"{group} first"
+                    )
+        return await self.links.call(FIRST, "change", packb(words))
 
     def _tick(self) -> None:
         replica, state, siblings = self.replica, self._router.state, self._router.siblings
@@ -90,6 +105,8 @@ class Agent:
             if is_locked and shared.is_open(self._router.store):
                 self._start("close", partial(self.links.call, FIRST, "close"))
             if replica.is_leading:
+                if self._router.store.level < GROUPED_HANDLERS and own_handlers(replica):
+                    replica.want_level(GROUPED_HANDLERS)
                 self._keep_directory(state)
                 self._move_slots(state)
 
@@ -116,20 +133,22 @@ class Agent:
                 replica.host.log_info(f"group {state.number} has joined the cluster")
         except (*SURELY_NOT, Uncertain) as error:
             router.obstacle = str(error)
-            if replica.loop.time() >= self._warn_at:
-                self._warn_at = replica.loop.time() + AGAIN_SECONDS
-                replica.host.log_warn(f"this group has not joined the cluster yet: {error}")
+            self._warn_rarely(f"this group has not joined the cluster yet: {error}")
         except RaftException as error:
             replica.host.fail(f"this group cannot join the cluster: {error}", 2)
+
+    def _warn_rarely(self, text: str) -> None:
+        if self.replica.loop.time() >= self._warn_at:
+            self._warn_at = self.replica.loop.time() + AGAIN_SECONDS
+            self.replica.host.log_warn(text)
 
     def _check_fit(self) -> None:
         """Raise ConfigError before a cluster that could not work as a group becomes one."""
         if self._router.store.databases.users.rules() and not self.replica.settings.has_secret:
             raise ConfigError(f"this cluster has users; {ADVICE}")
-        for worker in self.replica.host.worker_map.values():
-            for spec in worker.table.specs():
-                if not spec.local and bypasses_slots(spec):
-                    raise ConfigError(f"the keys of handler {spec.name!r} are not known")
+        for spec in own_handlers(self.replica).values():
+            if not layout_of(spec):
+                raise ConfigError(str(no_keys(spec.name)))
 
     def _keep_directory(self, state: State) -> None:
         async def pull(group: int) -> None:
@@ -142,8 +161,23 @@ class Agent:
         for group, report in self._router.topology.reports.items():
             if report.is_serving and report.version > state.directory.version:
                 self._start("pull", partial(pull, group))
+            if report.is_serving and group == FIRST and self._lacks_steps(report.script_steps):
+                self._start("pull", partial(pull, group))
             if report.is_serving and group in state.shares:
-                self._start(f"deal {group}", partial(self.replica.log, "deal", group))
+                self._start(f"deal {group}", partial(self._deal, group))
+
+    def _lacks_steps(self, steps: int) -> bool:
+        store = self._router.store
+        return store.level >= SCRIPT_BUDGETS and steps not in (0, base_steps(store.databases))
+
+    async def _deal(self, group: int) -> None:
+        """A share is dealt only once, so it waits until its move can succeed."""
+        try:
+            await check_target(self.replica, self.links, group)
+        except RaftException as error:
+            self._warn_rarely(f"group {group} has not got its slots yet: {error}")
+        else:
+            await self.replica.log("deal", group)
 
     def _move_slots(self, state: State) -> None:
         replica, now = self.replica, self.replica.loop.time()

@@ -17,7 +17,7 @@ from msgspec import Struct, field
 
 from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
 from pyraft_fast._commands.state.codes import freeze, shift_clock, shifted
-from pyraft_fast._commands.state.rules import HASHED_REPEATS
+from pyraft_fast._commands.state.rules import GROUPED_HANDLERS, HASHED_REPEATS
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import SortedSet, Stream
 from pyraft_fast._limits import KIB, MOVED_KEY_BYTES_MAX
@@ -190,5 +190,9 @@ def _delete(main: Store, names: Sequence[Hashable]) -> None:
             store.delete(key)
 
     for store in main.databases.selectable():
-        if found := [key for key in names if key in store.data]:
+        found = [key for key in names if key in store.data]
+        if store.deadlines and main.level >= GROUPED_HANDLERS:
+            # A handler can leave a deadline without a key, which an arriving key must not inherit.
+            found += [key for key in names if key in store.deadlines and key not in store.data]
+        if found:
             main.databases.change(store.number, ENTRY, partial(delete, found))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._commands.state.script_limits import base_steps
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import unpackb
@@ -82,10 +83,13 @@ class GroupEntries(Moves):
     def do_adopt(self, encoded: bytes) -> None:
         """Take over the shared state. The first time, this makes the group part of the cluster."""
         newer = decode(encoded, SharedState)
+        steps = newer.script_steps or base_steps(self.store.databases)
         if newer.directory.version > self.state.directory.version:
             shared.adopt(self._node, newer.content)
             self.state.directory = newer.directory
             self.state.claims = self.state.claims or [Claim(1, FIRST, ALL)]
+        if newer.directory.version == self.state.directory.version and self.state.number != FIRST:
+            shared.adopt_script_steps(self._node, steps)
 
     def do_register(self, number: Number, listing: Listing, is_new: bool) -> None:
         """Add a group to the directory, or update its members."""

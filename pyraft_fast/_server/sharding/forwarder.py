@@ -101,7 +101,7 @@ class Forwarder:
 
     async def _write(self, words: Words, offset: int) -> None:
         router = self._replica.router
-        slot = router.slot(str(words[0]).lower(), words)
+        slot = router.slot_of_write(words)
         try:
             while not self._replica.is_stopped:
                 try:

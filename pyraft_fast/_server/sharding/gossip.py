@@ -8,6 +8,7 @@ from typing import Final
 
 from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.info import is_down
+from pyraft_fast._commands.state.script_limits import base_steps
 from pyraft_fast._limits import MEMBERS_MAX
 from pyraft_fast._server.sharding.links import NOT_LISTED, Links
 from pyraft_fast._server.sharding.replica import Replica
@@ -62,6 +63,7 @@ class Gossip:
         ]
         claims, version = self._topology.claims, state.directory.version
         report = Report(members, replica.is_current, down, claims, version, self._commands)
+        report.script_steps = base_steps(replica.router.store.databases)
         self._receive(state.number, report)
         return report
 

@@ -6,13 +6,22 @@ an entry must not import anything.
 
 from __future__ import annotations
 
+import argparse
+from collections.abc import Sequence
+
 from pyraft_fast._server.sharding.agent import Agent
 from pyraft_fast._server.sharding.backups import group_logs, refuse_old_groups, refuse_part
 from pyraft_fast._server.sharding.commands import COMMANDS, GroupCommands
+from pyraft_fast._server.sharding.keys import no_keys
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.router import ARRIVING, Router
 from pyraft_fast._server.sharding.siblings import is_launched
-from pyraft_fast._server.sharding.slot_checks import slot_checked, slot_checked_entry
+from pyraft_fast._server.sharding.slot_checks import (
+    confined_for_calls,
+    confined_for_log,
+    slot_checked,
+    slot_checked_entry,
+)
 from pyraft_fast._server.sharding.slots import NONE
 from pyraft_fast._server.sharding.state import ENTRY, FIRST, FROZEN
 from pyraft_fast._server.sharding.trust import ProofState
@@ -20,6 +29,14 @@ from pyraft_fast._server.sharding.views import TopologyView
 
 __all__ = [
     "ARRIVING", "COMMANDS", "ENTRY", "FIRST", "FROZEN", "NONE", "Agent", "GroupCommands",
-    "ProofState", "Replica", "Router", "TopologyView", "group_logs", "is_launched",
-    "refuse_old_groups", "refuse_part", "slot_checked", "slot_checked_entry",
+    "ProofState", "Replica", "Router", "TopologyView", "confined_for_calls", "confined_for_log",
+    "group_logs", "is_launched", "launch_groups", "no_keys", "refuse_old_groups", "refuse_part",
+    "slot_checked", "slot_checked_entry",
 ]  # fmt: skip
+
+
+def launch_groups(argv: Sequence[str], args: argparse.Namespace) -> int:
+    """Run a node of each group, and return the exit status. Nodes do not load the launcher."""
+    from pyraft_fast._server.sharding.launcher import launch
+
+    return launch(argv, args)

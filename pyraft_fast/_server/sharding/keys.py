@@ -7,7 +7,7 @@ from functools import partial
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED, CommandSpec
-from pyraft_fast._commands.syntax import NO_KEYS
+from pyraft_fast._commands.syntax import NO_KEYS, Keys
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._routing import Route
 from pyraft_fast.errors import CommandError
@@ -27,6 +27,29 @@ def make_route(name: str, table: bytearray) -> Route:
         is_one_run = not keys.first and keys.count_step == 1
         return Route(table, partial(keys_of, name), keys.count_at if is_one_run else 0)
     return Route(table, (keys.first, keys.last, keys.step))
+
+
+def make_handler_route(keys: Keys, table: bytearray) -> Route:
+    """Make the route of a program's handler."""
+    if keys.count_at:
+        return Route(table, partial(_counted_keys, keys))
+    return Route(table, (keys.first, keys.last, keys.step))
+
+
+def _counted_keys(keys: Keys, words: Words) -> list[object]:
+    try:
+        return keys.of(words)
+    except (CommandError, IndexError):
+        return []
+
+
+def no_keys(name: str) -> CommandError:
+    """The error for a handler that does not say which words are keys."""
+    return CommandError(
+        f"handler {name!r} cannot run in a cluster of several groups, because its keys are not "
+        f'known: give a parameter the type raft.Key, or begin its docstring like "{name.upper()} '
+        'key: what it does"'
+    )
 
 
 def keys_of(name: str, words: Words) -> list[object]:

@@ -1,4 +1,4 @@
-"""`pyraft-fast --groups N`: runs one node of each group on this machine, each in its own process.
+"""`--groups N`: runs the same program once for each group, each in its own process.
 
 Group n uses the given ports plus 2n, and the folder `group-n` inside the given one. Group 0 uses
 both as they are, so an existing cluster becomes group 0. If a node is shut down, or that of
@@ -12,11 +12,13 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyraft_fast._config.address import listed_members
+from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._limits import GROUPS_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._platform import signal_when_orphaned, take_signal
@@ -30,6 +32,8 @@ from pyraft_fast.errors import ConfigError, StartError, StorageError
 logger = get_logger(__name__)
 
 PAUSE_SECONDS_MAX: Final = 30.0  # before a node that has failed starts again
+SIGNAL_SECONDS: Final = 0.5  # before we see a signal that went to another thread
+PER_GROUP: Final = ("group_number", "group_seeds", "folder", "bind", "tls_port", "http")
 
 
 def folder_of(folder: str, number: int) -> str:
@@ -50,6 +54,9 @@ def _was_used(folder: str, nid: str) -> bool:
 
 def _check(argv: Sequence[str], args: argparse.Namespace) -> None:
     """Raise RaftException if the groups cannot be started like this."""
+    for name in PER_GROUP:
+        if name in args.left_out:
+            raise ConfigError(f"--groups needs {SETTINGS[name].flag}; rename the program's flag")
     if any(word.rpartition("=")[2].startswith(("/dev/fd/", "/dev/stdin")) for word in argv):
         raise ConfigError("several groups cannot read one pipe; use a file or the environment")
     found = [
@@ -100,11 +107,17 @@ def launch(argv: Sequence[str], args: argparse.Namespace) -> int:
     if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:  # under nohup
         awaited.remove(signal.SIGHUP)
     before = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
+    if threading.current_thread() is threading.main_thread():
+        # The program's imports may have started threads, which do not block these signals.
+        for caught in awaited - {signal.SIGCHLD}:
+            signal.signal(caught, lambda number, _: signal.raise_signal(number))
     die_with_us = signal_when_orphaned(signal.SIGKILL)
 
     def prepare() -> None:
         os.setsid()  # Ctrl-C reaches each node once, through us
         die_with_us()  # no orphan may keep a port
+        for caught in awaited:
+            signal.signal(caught, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
     def start(number: int) -> subprocess.Popen[bytes]:
@@ -141,7 +154,7 @@ def _supervise(
         for number in [number for number, at in due.items() if at <= now]:
             nodes[number], started[number] = start(number), now
             del due[number]
-        caught = take_signal(awaited, min(due.values(), default=now + 3600) - now)
+        caught = take_signal(awaited, min([now + SIGNAL_SECONDS, *due.values()]) - now)
         if caught not in (None, signal.SIGCHLD):
             return
         for number, node in list(nodes.items()):

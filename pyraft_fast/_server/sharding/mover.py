@@ -19,6 +19,7 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._native._routing import keys_in
 from pyraft_fast._server.sharding import chunks
 from pyraft_fast._server.sharding.edits import EditRecorder
+from pyraft_fast._server.sharding.handler_checks import check_target
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.router import DirtyKeys
@@ -122,12 +123,14 @@ class Transfer:
         level = await self._links.call(move.target, "level", kind=int)
         if level < LEVEL_MIN:
             raise CommandError(f"finish the upgrade of group {move.target} with RAFT.UPGRADE")
+        await check_target(replica, self._links, move.target)
         if level == self._router.store.level:  # or else an edit might mean something else there
             self._touched = self._editor
         self._router.touched = self._touched
         try:
             await self._links.call(move.target, "import", attempt)
             await self._copy_all()
+            await check_target(replica, self._links, move.target)  # copying may have taken hours
             await self._links.announce([])  # opens the connections before the pause
             await self._copy_changes()
             # Let the commands that this node has admitted finish, so that none is overtaken.

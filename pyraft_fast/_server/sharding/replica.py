@@ -68,6 +68,10 @@ class Replica(ABC):
         """Hand the leadership to another member."""
 
     @abstractmethod
+    def want_level(self, level: int) -> None:
+        """Raise the group's level as soon as all its members have it."""
+
+    @abstractmethod
     def resume_clients(self) -> None:
         """Take the commands that wait to the gate again."""
 

@@ -6,12 +6,14 @@ from typing import Any, Final
 
 from pyraft_fast._commands.acl.commands import AclAdmin
 from pyraft_fast._commands.admin.shutdown import objection
+from pyraft_fast._commands.state.script_limits import base_steps
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.sharding import shared
 from pyraft_fast._server.sharding.chunks import Chunk
 from pyraft_fast._server.sharding.codec import encode, invoke
 from pyraft_fast._server.sharding.entries import PUBLISH
 from pyraft_fast._server.sharding.gossip import Gossip
+from pyraft_fast._server.sharding.handler_checks import UsableHandlers, usable_handlers
 from pyraft_fast._server.sharding.links import NOT_LISTED, Links
 from pyraft_fast._server.sharding.moves import can_import
 from pyraft_fast._server.sharding.replica import Replica
@@ -91,6 +93,9 @@ class GroupRequest:
     async def do_level(self) -> int:
         return self._router.store.level
 
+    async def do_handlers(self) -> UsableHandlers:
+        return usable_handlers(self._replica)
+
     async def do_import(self, attempt: Attempt) -> None:
         await self._replica.log("import", attempt)
 
@@ -108,9 +113,8 @@ class GroupRequest:
 
     async def do_shared(self) -> bytes:
         self._check_current()  # half a snapshot may have no users
-        return encode(
-            SharedState(self._router.joined.directory, shared.content_of(self._router.store))
-        )
+        directory, store = self._router.joined.directory, self._router.store
+        return encode(SharedState(directory, shared.content_of(store), base_steps(store.databases)))
 
     async def do_adopt(self, newer: bytes) -> None:
         await self._replica.log("adopt", newer)

@@ -10,17 +10,27 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.gate import WAIT, Caller, Gate, Signature
-from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.handlers.key_layouts import agreed_layout, is_data_handler, keys_at
+from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.store import Context, Store
+from pyraft_fast._commands.syntax import NO_KEYS, Keys
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, Route, slot_of
 from pyraft_fast._server.sharding.codec import decode, encode
-from pyraft_fast._server.sharding.keys import has_keys, keys_of, make_route, unsupported
+from pyraft_fast._server.sharding.keys import (
+    has_keys,
+    keys_of,
+    make_handler_route,
+    make_route,
+    unsupported,
+)
 from pyraft_fast._server.sharding.state import ENTRY, FIRST, FROZEN, KEY, STORE, State
 from pyraft_fast._server.sharding.topology import Topology
 from pyraft_fast.errors import ClusterDown, CommandError, CrossSlot, RaftException, TryAgain
@@ -85,7 +95,10 @@ class Router:
         self._switched = switched
         self._frozen_at = 0.0
         self._routes: dict[str, Route | None] = {}
-        self._script_slot: int | None = None  # while a script runs
+        self._script_slot: int | None = None  # while a script or a handler runs
+        self.runs_handler = False
+        self._guard = store.tracker.guard
+        self._handler_routes: dict[Keys, Route] = {}
         self._script_table = bytearray([ELSEWHERE]) * SLOTS  # `table`, for that slot alone
 
     # State
@@ -155,15 +168,39 @@ class Router:
         self.on_change()
 
     def route(self, name: str) -> Route | None:
-        """The route of a command that has keys."""
+        """The route of a built-in command that has keys."""
         if name not in self._routes and self.state is not None and name in SPECS:
             self._routes[name] = make_route(name, self.table) if has_keys(name) else None
         return self._routes.get(name)
 
     def slot(self, name: str, words: Words) -> int:
-        """The slot of a call, NO_SLOT or CROSS_SLOT."""
+        """The slot of a call to a built-in command, NO_SLOT or CROSS_SLOT."""
         route = self.route(name)
         return NO_SLOT if route is None else route.slot(words)
+
+    def route_of(self, spec: CommandSpec) -> Route | None:
+        """Like `route`, for a command that may be the program's."""
+        return self._handler_route(spec.keys) if is_data_handler(spec) else self.route(spec.name)
+
+    def _handler_route(self, keys: Keys) -> Route | None:
+        if self.state is None or keys == NO_KEYS:
+            return None
+        if keys not in self._handler_routes:
+            self._handler_routes[keys] = make_handler_route(keys, self.table)
+        return self._handler_routes[keys]
+
+    def slot_of_call(self, command: Signature, words: Words) -> int:
+        """Like `slot`, for a command that may be the program's."""
+        if command.name == ONCE:
+            return self.slot_of_write(words[WRAPPED_AT:])
+        route: Route | None = command.route or self.route_of(command.spec)
+        return NO_SLOT if route is None else route.slot(words)
+
+    def slot_of_write(self, words: Words) -> int:
+        """The slot of any write, as the log would find it now."""
+        name = str(words[0]).lower()
+        route = self._handler_route(keys_at(agreed_layout(self.store.agreement, name)))
+        return self.slot(name, words) if route is None else route.slot(words)
 
     def common_slot(self, commands: Iterable[tuple[Signature, Words]]) -> tuple[int | None, bool]:
         """The slot of a transaction, if any, and whether all its commands have keys.
@@ -172,7 +209,7 @@ class Router:
         """
         common, all_have_keys = None, True
         for command, words in commands:
-            slot = self.slot(command.name, words)
+            slot = self.slot_of_call(command, words)
             if slot == NO_SLOT:
                 all_have_keys = False
             elif slot == CROSS_SLOT or common not in (None, slot):
@@ -186,13 +223,13 @@ class Router:
     def admit(self, caller: Caller, command: Signature, words: Words) -> object:
         """The gate's verdict on a command that is not simply in a served slot."""
         if caller.is_nested:
-            return None if self._script_slot is None else self._admit_from_script(command, words)
+            return None if self._script_slot is None else self._admit_nested(command.spec, words)
         if caller.is_resuming:
             return None
         if self.state is None or not self.state.cluster:
             return self._admit_early(caller, command)
         name, spec = command.name, command.spec
-        slot = self.slot(name, words)
+        slot = self.slot_of_call(command, words)
         if slot == NO_SLOT:
             # If a group stays silent, the map lists it anyway: clients refuse one that has gaps.
             is_early = bool(self.topology.awaited) and _shows_map(name, words)
@@ -201,7 +238,7 @@ class Router:
             if name in self.commands or spec.keyspace == "flush":
                 if caller.is_queueing:
                     return CommandError("Command not allowed inside a transaction")
-            elif spec.group_refusal is None and self.route(name) is None:
+            elif spec.group_refusal is None and self.route_of(spec) is None:
                 self.gate.keyless.add(name)
             return unsupported(spec, words)
         if slot == CROSS_SLOT:
@@ -289,6 +326,8 @@ class Router:
 
     def run_script(self, name: str, run: Handler, node: Context, words: Words) -> object:
         """Run a script's command, and keep its calls in the slot of its keys."""
+        if self.runs_handler:  # it stays in the slot of the handler that has called it
+            return run(node, words)
         slot = self.slot(name, words)
         self.check(slot)
         self._confine_script(slot)
@@ -296,6 +335,38 @@ class Router:
             return run(node, words)
         finally:
             self._confine_script(None)
+
+    def run_handler(
+        self, route: Route, writes: bool, run: Handler, node: Any, words: Words
+    ) -> object:
+        """Run a program's function whose slot has been checked, and keep it in that slot."""
+        if self.runs_handler:
+            return run(node, words)
+        slot, touched = route.slot(words), self.touched
+        self._confine_script(slot)
+        if writes and touched is not None and self.table[slot] == LEAVING:
+            self._guard.begin(slot, touched.touch)
+        else:
+            self._guard.begin(slot, None)
+        self.runs_handler = True
+        try:
+            result = run(node, words)
+            if type(result) is Wait:
+                for key in result.keys:
+                    self._guard.check(key)
+            return result
+        finally:
+            self.runs_handler = False
+            self._guard.end()
+            self._confine_script(None)
+
+    def run_function(self, spec: CommandSpec, run: Handler, node: Any, words: Words) -> object:
+        """Run a built-in command's function, which a handler has fetched from the table."""
+        if self.runs_handler:
+            error = self._admit_nested(spec, words)
+            if error is not None:
+                raise error
+        return run(node, words)
 
     def _confine_script(self, slot: int | None) -> None:
         """Set the slot of the running script: NO_SLOT before its first key, None at its end."""
@@ -305,15 +376,19 @@ class Router:
         if slot is not None and slot != NO_SLOT:
             self._script_table[slot] = self.table[slot]
 
-    def _admit_from_script(self, command: Signature, words: Words) -> RaftException | None:
-        """Keep a script in one slot. It can store these errors, so they name no address."""
-        name, spec = command.name, command.spec
+    def _admit_nested(self, spec: CommandSpec, words: Words) -> RaftException | None:
+        """Keep a script or handler in one slot. It can store errors, so they name no address."""
+        name = spec.name
         if spec.keyspace and spec.group_refusal is None:
+            if self.runs_handler:
+                return CrossSlot(f"with several groups, a handler cannot call {name.upper()}")
             return CommandError(f"{name.upper()} is not allowed from scripts in cluster mode")
         error, slot = unsupported(spec, words), self.slot(name, words)
         if error is not None or slot == NO_SLOT:
             return error
         if slot == CROSS_SLOT or self._script_slot not in (NO_SLOT, slot):
+            if self.runs_handler:
+                return self._foreign_key(keys_of(name, words))
             return CommandError("Script attempted to access keys that do not hash to the same slot")
         if self.table[slot] > LEAVING:
             return CommandError("Script attempted to access a non local key in a cluster node")
@@ -321,6 +396,15 @@ class Router:
         if name not in self.gate.script_routes and spec.group_refusal is None:
             self.gate.script_routes[name] = make_route(name, self._script_table)
         return None
+
+    def _foreign_key(self, keys: list[object]) -> RaftException:
+        """The error that names the first of these keys outside the running handler's slot."""
+        try:
+            for key in keys:
+                self._guard.check(key)
+        except CrossSlot as error:
+            return error
+        return CrossSlot()
 
     def _expired(self, key: object, database: int = 0, fields: list[Any] | None = None) -> bool:
         """Whether clients must not hear of what has expired, because another group has the key."""

@@ -15,6 +15,8 @@ from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.lua.interface import do_function
+from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS
+from pyraft_fast._commands.state.script_limits import BASE_STEPS
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words, option, raw, text
 from pyraft_fast._serialization import packb, unpackb
@@ -31,11 +33,13 @@ class SharedState(Struct):
 
     directory: Directory
     content: bytes
+    script_steps: int = 0  # if it is set. Release 0.7 would fail on it in `content`
 
 
 def content_of(store: Store) -> bytes:
     """Pack the users, settings and functions."""
     tables = [dict(store.databases.enter(name).data.pairs()) for name in _STORES]
+    tables[_STORES.index(shared_settings.STORE)].pop(BASE_STEPS, None)
     return packb([*tables, store.libraries.dump()])
 
 
@@ -50,6 +54,12 @@ def adopt(node: Context, content: bytes) -> None:
         store.libraries.load(name, library)
     store.databases.users.refresh()
     shared_settings.adopt(node)
+
+
+def adopt_script_steps(node: Any, steps: int) -> None:
+    """A group that is below the level for this setting fetches it again once it has risen."""
+    if steps and node.store.level >= SCRIPT_BUDGETS:
+        shared_settings.do_share(node, [shared_settings.SHARE, {BASE_STEPS: str(steps)}])
 
 
 def _replace(table: dict[str, str], store: Store) -> None:

@@ -2,20 +2,29 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
-from pyraft_fast._commands.spec import CommandSpec, Source, not_in_groups
+from pyraft_fast._commands.handlers.key_layouts import (
+    agreed_layout,
+    is_data_handler,
+    keys_at,
+    layout_of,
+)
+from pyraft_fast._commands.spec import WRITE, CommandSpec, not_in_groups
+from pyraft_fast._commands.state.agreement import KeyLayout, Meaning, key_of
+from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.state.watches import WATCH
 from pyraft_fast._commands.words import Handler, Reply, Words
-from pyraft_fast._native._routing import RoutedHandler, keys_in, slot_of
+from pyraft_fast._native._routing import NO_SLOT, RoutedHandler, keys_in, slot_of
 from pyraft_fast._server.sharding import keys
 from pyraft_fast._server.sharding.entries import apply_entry
 from pyraft_fast._server.sharding.moves import Moves
-from pyraft_fast._server.sharding.router import Router
+from pyraft_fast._server.sharding.router import LEAVING, Router
 from pyraft_fast._server.sharding.shared import CHANGES, FUNCTION
 from pyraft_fast._server.sharding.state import ENTRY
 from pyraft_fast.errors import CommandError, TryAgain
@@ -25,8 +34,8 @@ def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) 
     """Return what runs in place of `run`, which is the command's handler or stands in for it."""
     if router.state is None:
         return run
-    if bypasses_slots(spec):
-        return _refuse_handler
+    if is_data_handler(spec):
+        return _checked_handler(router, spec, run)
     name = spec.name
     if name == FUNCTION:
         return _refuse_unshared
@@ -42,7 +51,12 @@ def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) 
 
     def once(context: Context, words: Words) -> object:
         wrapped = words[WRAPPED_AT:]
-        inner = router.route(str(wrapped[0]).lower()) if wrapped else None
+        inner_name = str(wrapped[0]).lower() if wrapped else ""
+        store = router.store
+        if inner_name in store.agreement.commands and store.level >= GROUPED_HANDLERS:
+            _check_handler_once(router, inner_name, words)
+            return run(context, words)
+        inner = router.route(inner_name)
         return (run if inner is not None and inner.is_served(wrapped) else checked)(context, words)
 
     route = router.route(name)
@@ -70,16 +84,59 @@ def slot_checked_entry(router: Router, name: str, handler: Handler | None) -> Ha
     return handler
 
 
-def bypasses_slots(spec: CommandSpec) -> bool:
-    """Whether it is a program's handler, or a built-in one under another name."""
-    return spec.source is Source.HANDLER or bool(spec.alias_of)
+def confined_for_calls(router: Router, spec: CommandSpec, worker: int) -> CommandSpec:
+    """With several groups, make the functions of a program's handler stay in its slot."""
+    if router.state is None or not is_data_handler(spec):
+        return spec
+    layout = agreed_layout(router.store.agreement, key_of(worker, spec.name))
+    return _confined(router, spec, layout or layout_of(spec))  # the agreement may be on its way
 
 
-def _refuse_handler(context: Context, words: Words) -> None:
-    raise CommandError(
-        f"handler '{words[0]}' cannot run in a cluster of several groups, because its keys are "
-        "not known; use a typed machine or a script"
-    )
+def confined_for_log(router: Router, spec: CommandSpec, worker: int) -> CommandSpec:
+    """Like `confined_for_calls`, but by replicated state alone."""
+    if router.state is None or spec.is_built_in:
+        return spec
+    spec = replace(spec, kind=WRITE)
+    layout = agreed_layout(router.store.agreement, key_of(worker, spec.name))
+    return _confined(router, spec, layout) if is_data_handler(spec) else spec
+
+
+def _confined(router: Router, spec: CommandSpec, layout: KeyLayout) -> CommandSpec:
+    """The guard goes inside all other wrappers, since those also remove expired keys."""
+    spec = replace(spec, keys=keys_at(layout))
+    route = router.route_of(spec)
+    if route is None:
+        return spec
+    if spec.idle is not None:
+        spec = replace(spec, idle=partial(router.run_handler, route, False, spec.idle))
+    return replace(spec, function=partial(router.run_handler, route, spec.logged, spec.function))
+
+
+def _checked_handler(router: Router, spec: CommandSpec, run: Handler) -> Handler:
+    route = router.route_of(spec)
+
+    def checked(context: Context, words: Words) -> object:
+        if router.runs_handler:  # it stays in the slot of the handler that has called it
+            return run(context, words)
+        if route is None:
+            raise keys.no_keys(spec.name)
+        slot = route.slot(words)
+        if slot == NO_SLOT:
+            raise CommandError(f"with several groups, a call of {spec.name!r} must name a key")
+        router.check(slot)
+        return run(context, words)
+
+    return checked if route is None else RoutedHandler(route, run, checked).run
+
+
+def _check_handler_once(router: Router, name: str, words: Words) -> None:
+    """Only the group that serves a write's slot knows whether RAFT.ONCE has run it before."""
+    if not isinstance(router.store.agreement.commands[name], Meaning):
+        raise TryAgain(f"'{name}' can be used when all nodes run the same program")
+    slot = router.slot_of_write(words[WRAPPED_AT:])
+    router.check(slot)
+    if router.touched is not None and slot != NO_SLOT and router.table[slot] == LEAVING:
+        router.touched.sessions[str(words[1])] = None
 
 
 def _refuse_unshared(context: Context, words: Words) -> None:

@@ -26,6 +26,7 @@ class Report(Struct):
     claims: list[Claim] = field(default_factory=list)
     version: int = 0  # of its shared state
     commands: list[str] = field(default_factory=list)  # of its typed machines
+    script_steps: int = 0  # see `shared.adopt_script_steps`
 
 
 class Topology:

@@ -16,7 +16,8 @@ from typing import Annotated, Final, NamedTuple, TypeAlias, TypeVar
 
 from msgspec import Meta, Struct
 
-from pyraft_fast._commands.state.agreement import Agreement, Lacking, Meaning
+from pyraft_fast._commands.state.agreement import Agreement, KeyLayout, Lacking, Meaning
+from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._serialization import convert
@@ -66,6 +67,7 @@ class _Body(Struct, array_like=True):
     machines: dict[str, tuple[_Class, ...]]
     reaches: tuple[int, ...]
     unheard: tuple[str, ...] = ()
+    layouts: tuple[tuple[int, int, int, int, int] | None, ...] = ()
 
 
 def encode(program: Program) -> bytes:
@@ -80,8 +82,11 @@ def encode(program: Program) -> bytes:
     reaches = [meaning.reach for offer in program.offers.values() for meaning in offer]
     fields: list[object] = [program.level, program.shift_ms, offers, *program.memory]
     fields += [machines, reaches]
-    if program.unheard:
+    layouts = [[*meaning.layout] or None for offer in program.offers.values() for meaning in offer]
+    if program.unheard or any(layouts):
         fields.append([*program.unheard])
+    if any(layouts):
+        fields.append(layouts)
     return packb([PROGRAM_NOTE, NOTE_VERSION, *fields])
 
 
@@ -92,8 +97,9 @@ def decode(note: bytes) -> Program | None:
         return None
     body = convert(fields[2:], _Body, "a note about a program")
     reaches = iter(body.reaches)
+    layouts = (layout or () for layout in body.layouts)
     offers = {
-        name: tuple(Meaning(*fields, next(reaches, 0)) for fields in offer)
+        name: tuple(Meaning(*fields, next(reaches, 0), next(layouts, ())) for fields in offer)
         for name, offer in body.offers.items()
     }
     machines = {
@@ -143,8 +149,24 @@ def next_agreement(
 
     offers = {nid: handlers(program.offers) for nid, program in programs.items()}
     commands = agree(handlers(current.commands), offers, silent, me)
+    for name, meaning in commands.items():
+        if isinstance(meaning, Meaning):
+            layout = _next_layout(name, meaning, offers) if level >= GROUPED_HANDLERS else ()
+            commands[name] = meaning._replace(layout=layout)
     changed = current._replace(level=level, commands=commands)
     return None if changed == current else changed
+
+
+def _next_layout(name: str, meaning: Meaning, programs: Mapping[str, Offers]) -> KeyLayout:
+    """A version that has a layout keeps it until all active nodes state the same new one."""
+    layouts = set()
+    for program in programs.values():
+        matching = [offered for offered in program.get(name, ()) if offered.is_same(meaning)]
+        if matching:
+            layouts.add(matching[0].layout)
+    if len(layouts) > 1 and meaning.layout:
+        return meaning.layout
+    return max(layouts, default=meaning.layout)
 
 
 def agree(

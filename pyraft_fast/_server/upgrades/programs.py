@@ -9,8 +9,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.handlers.key_layouts import layout_of
 from pyraft_fast._commands.reach import reach_of
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.spec import WRITE, CommandSpec, declared, spec_for
 from pyraft_fast._commands.state.agreement import Meaning, key_of
 from pyraft_fast.errors import RaftException
 
@@ -63,6 +64,12 @@ def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
     return Meaning(version, code, is_stated, reach)
 
 
+def _with_layout(meaning: Meaning, spec: CommandSpec, function: Function) -> Meaning:
+    if function is not spec.function:
+        spec = spec_for(spec.name, function, WRITE, spec.least, spec.most)
+    return meaning._replace(layout=layout_of(spec))
+
+
 class Functions:
     """The functions of the program's write commands, by key (`agreement.key_of`) and meaning."""
 
@@ -80,10 +87,11 @@ class Functions:
             for spec in worker.table.own_specs():
                 if spec.logged:
                     key = key_of(offset, spec.name)
-                    offers[key] = self._take(key, spec.function)
+                    offers[key] = self._take(key, spec)
         return offers
 
-    def _take(self, key: str, function: Function) -> tuple[Meaning, ...]:
+    def _take(self, key: str, spec: CommandSpec) -> tuple[Meaning, ...]:
+        function = spec.function
         known = self._known.setdefault(key, [])
         if known and known[0][1] is function:
             return tuple(meaning for meaning, _ in known)
@@ -96,6 +104,7 @@ class Functions:
                 (meaning_of(functions[number], number, True), functions[number])
                 for number in sorted(functions, reverse=True)
             ]
+        now = [(_with_layout(meaning, spec, version), version) for meaning, version in now]
         before = [pair for pair in known if pair[0] not in dict(now)]
         known[:] = [*now, *before[:REPLACED_MAX]]
         return tuple(meaning for meaning, _ in known)

@@ -42,7 +42,11 @@ def command_of(words: Sequence[str], flags: Sequence[str], number: int) -> list[
     words = [word.replace("{n}", str(number)) for word in words]
     if not words or words[0].startswith("-"):
         return [sys.executable, "-m", "pyraft_fast", *flags, *words]
-    return [sys.executable, *words, *flags] if words[0].endswith(".py") else words
+    if not words[0].endswith(".py"):
+        return words
+    if "--" in words:  # the program would take all flags behind it for plain arguments
+        words.remove("--")
+    return [sys.executable, *words, *flags]
 
 
 class DevMember:

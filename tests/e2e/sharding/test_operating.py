@@ -217,10 +217,14 @@ def test_a_group_serves_nobody_until_it_has_joined(tmp_path, secret):
 
 
 @pytest.mark.long
-def test_a_program_with_handlers_does_not_become_a_group(tmp_path):
+def test_a_program_whose_handler_has_no_keys_does_not_become_a_group(tmp_path):
+    program = (
+        "from pyraft_fast import raft\n"
+        "raft.make_default_node(handlers={'size': [lambda node, words: 0, 'r', 0, 0]}).run()"
+    )
     with groups(tmp_path, 0) as made:
-        node = made.add(program=("-m", "pyraft_fast._tools.bench.quota_node")).nodes[0]
-        eventually(lambda: "the keys of handler" in node.text(), what=node.text)
+        node = made.add(program=("-c", program)).nodes[0]
+        eventually(lambda: "its keys are not known" in node.text(), what=node.text)
 
 
 @pytest.mark.long

@@ -7,18 +7,24 @@ from random import Random
 import pytest
 
 from pyraft_fast import RaftNode, raft
+from pyraft_fast._commands.admin.shared_settings import SHARE
 from pyraft_fast._commands.spec import READ, SPECS, WRITE, spec_for
-from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._commands.state.agreement import Agreement, Meaning
+from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
 from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, slot_of
+from pyraft_fast._serialization import packb
 from pyraft_fast._server.sharding import chunks, keys
 from pyraft_fast._server.sharding.backups import BackupParts
+from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.edits import EditRecorder
 from pyraft_fast._server.sharding.router import Router
-from pyraft_fast._server.sharding.slot_checks import slot_checked
+from pyraft_fast._server.sharding.shared import SharedState, content_of
+from pyraft_fast._server.sharding.slot_checks import confined_for_log, slot_checked
 from pyraft_fast._server.sharding.slots import ALL, NONE, Slots
 from pyraft_fast._server.sharding.state import GroupMember, Listing
 from pyraft_fast._server.sharding.topology import Report
 from pyraft_fast._storage.snapshot import read_items
+from pyraft_fast._tools.console.members import command_of
 from pyraft_fast._tools.data.rebalance import plan
 from pyraft_fast.errors import ClusterDown, CommandError, ConfigError, Moved, ReplyError, TryAgain
 from tests.e2e.sharding.moves import UPPER
@@ -154,10 +160,23 @@ def test_a_backup_has_each_key_once_whenever_a_move_ends(moving, tmp_path):
 
 
 @pytest.mark.parametrize("handler", [lambda node, words: None, SPECS["set"].function])
-def test_handlers_that_a_program_adds_later_are_refused(moving, handler):
-    run = slot_checked(moving[0].router, spec_for("put", handler, WRITE, 2, 2), handler, True)
+def test_handlers_whose_keys_the_nodes_have_not_agreed_on_are_refused(moving, handler):
+    spec = confined_for_log(moving[0].router, spec_for("put", handler, WRITE, 2, 2), 0)
+    run = slot_checked(moving[0].router, spec, spec.function, True)
     with pytest.raises(CommandError, match="its keys are not known"):
         run(moving[0].node, ["put", "a", "1"])
+
+
+def test_the_session_of_a_handler_goes_with_its_slot(moving):
+    source = moving[0]
+    source.store.agree(Agreement(8, {"put": Meaning(1, 0, False, layout=(2, 2, 1, 0, 1))}))
+    run = slot_checked(source.router, SPECS["raft.once"], lambda node, words: True, True)
+    for session, key in (("leaves", "a"), ("stays", "b")):
+        assert run(source.node, ["raft.once", session, 1, 5000, "PUT", "value", key])
+    assert list(source.router.touched.sessions) == ["leaves"]
+    source.log("freeze", 1)
+    with pytest.raises(Moved):
+        run(source.node, ["raft.once", "leaves", 1, 5000, "PUT", "value", "a"])
 
 
 def test_scripts_stay_in_their_slot_however_often_they_call_a_command(moving):
@@ -235,7 +254,6 @@ def test_rebalancing_moves_as_few_slots_as_possible(before, after, moved):
         ({"group_count": 2}, "name it with --group"),
         ({"group_number": 1}, "--group-seeds"),
         ({"group_number": 0, "password": "pw"}, "--cluster-secret-file"),
-        ({"group_number": 1, "group_seeds": "a:1", "leader_tasks": [print]}, "only in group 0"),
     ],
 )
 def test_settings_that_do_not_fit_groups_are_refused(given, error):
@@ -261,3 +279,19 @@ def test_fields_keep_their_time_whatever_a_handler_has_stored_in_them(moving):
     source.store.find("{a}h")["f"] = (1, 2)
     take(source, target)
     assert target.run("hpttl {a}h fields 1 f") == [100]
+
+
+def test_a_group_adopts_the_budget_of_scripts_only_at_its_level(moving):
+    source, target = moving
+    source.log("change", packb([SHARE, {BASE_STEPS: "200000"}]), False)
+    content = content_of(source.store)
+    assert BASE_STEPS.encode() not in content  # release 0.7 fails on a setting that it lacks
+    for level, steps in ((7, 0), (8, 200_000)):
+        target.store.agree(Agreement(level))
+        target.log("adopt", encode(SharedState(source.state.directory, content, 200_000)))
+        assert base_steps(target.store.databases) == steps
+
+
+def test_a_program_gets_the_flags_behind_two_dashes():
+    command = command_of(["app.py", "--", "--groups", "2"], ["-i", "1"], 1)
+    assert command[1:] == ["app.py", "--groups", "2", "-i", "1"]

@@ -62,7 +62,12 @@ def test_nothing_new_is_possible_before_everybody_spoke() -> None:
 
 
 MEANINGS = st.builds(
-    Meaning, st.integers(1, 3), st.integers(0, 3), st.booleans(), st.integers(0, 2)
+    Meaning,
+    st.integers(1, 3),
+    st.integers(0, 3),
+    st.booleans(),
+    st.integers(0, 2),
+    st.sampled_from([(), (1, 1, 1, 0, 1), (2, -1, 2, 0, 1)]),
 )
 OFFERS = st.dictionaries(
     st.sampled_from("xy"), st.lists(MEANINGS, min_size=1, max_size=3).map(tuple)

@@ -1,0 +1,75 @@
+# Keeps a handler inside one slot, in a cluster of several groups. Included by _keyspace.pyx.
+#
+# Any key of another slot is refused, even if this group has it or nobody does. Otherwise a handler
+# would work until that slot moves.
+
+from pyraft_fast._native._routing import slot_of as _slot_of
+from pyraft_fast.errors import CrossSlot as _CrossSlot
+
+
+@cython.final
+cdef class SlotGuard:
+    """Checks what one thread does between `begin` and `end`. A node's databases share one."""
+
+    cdef readonly bint is_on
+    cdef unsigned long thread
+    cdef object slot
+    cdef object on_change
+
+    def begin(self, slot, on_change, /):
+        """Unless it is None, `on_change(key)` is called for each key that may be changed."""
+        self.slot = slot
+        self.on_change = on_change
+        self.thread = PyThread_get_thread_ident()
+        self.is_on = True
+
+    def end(self, /):
+        """Allow all keys again."""
+        self.is_on = False
+        self.on_change = None
+
+    cpdef check(self, object key):
+        """Raise CrossSlot unless the key is in the slot."""
+        if PyUnicode_Check(key):
+            key = plain_name(key)
+        elif type(key) is not bytes and type(key) is not int:
+            # 1.0 and True find the value of 1, but have other slots.
+            raise _CrossSlot(f"with several groups, {key!r:.40} cannot be a key; use a str")
+        if _slot_of(key) != self.slot:
+            raise _CrossSlot(
+                f"the handler uses {shown(key)}, which is not in the slot of its keys: give them "
+                "all the same hash tag, as in {user:7}:cart and {user:7}:orders"
+            )
+
+    cdef inline bint applies(self) noexcept:
+        return self.is_on and self.thread == PyThread_get_thread_ident()
+
+    cdef inline int read(self, object key) except -1:
+        if self.applies():
+            self.check(key)
+        return 0
+
+    cdef inline int change(self, object key) except -1:
+        """A key is set or removed, or its container is handed out."""
+        if self.applies():
+            self.check_changed(key)
+        return 0
+
+    cdef int check_changed(self, object key) except -1:
+        self.check(key)
+        if self.on_change is not None:
+            self.on_change(plain_name(key))
+        return 0
+
+    cdef int walk(self) except -1:
+        if self.applies():
+            raise _CrossSlot(
+                "with several groups, a handler cannot walk, count or clear all keys: keep the "
+                "names that it needs in a key of its own slot"
+            )
+        return 0
+
+
+cdef inline object plain_name(object key):
+    """A key as it is stored: a member of a string enum, for example, becomes its text."""
+    return str.__str__(key) if type(key) is not str and PyUnicode_Check(key) else key

@@ -1,0 +1,62 @@
+"""Keeps slots from moving to a group that could not run the program's handlers on them."""
+
+from __future__ import annotations
+
+from pyraft_fast._commands.handlers.key_layouts import is_data_handler, layout_of
+from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.state.agreement import Meaning, key_of
+from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
+from pyraft_fast._server.sharding.links import Links
+from pyraft_fast._server.sharding.replica import Replica
+from pyraft_fast.errors import TryAgain
+
+# Each write has its version in force. Nodes do not agree on reads, which have None.
+UsableHandlers = dict[str, Meaning | None]
+
+
+def own_handlers(replica: Replica) -> dict[str, CommandSpec]:
+    """The reads and writes of this node's program."""
+    return {
+        key_of(offset, spec.name): spec
+        for offset, worker in list(replica.host.worker_map.items())
+        for spec in worker.table.own_specs()
+        if is_data_handler(spec)
+    }
+
+
+def usable_handlers(replica: Replica) -> UsableHandlers:
+    """The handlers that this node's group can run now."""
+    usable: UsableHandlers = {}
+    for name, spec in own_handlers(replica).items():
+        if layout_of(spec) and not spec.logged:
+            usable[name] = None
+    for name, meaning in replica.router.store.agreement.commands.items():
+        if isinstance(meaning, Meaning) and meaning.layout:
+            usable[name] = meaning
+    return usable
+
+
+async def check_target(replica: Replica, links: Links, target: int) -> None:
+    """Raise RaftException unless another group has all our handlers. It may be starting."""
+    ours = usable_handlers(replica)
+    names = {name for name, spec in own_handlers(replica).items() if layout_of(spec)} | ours.keys()
+    if not names:
+        return
+    if await links.call(target, "level", kind=int) < GROUPED_HANDLERS:
+        raise TryAgain(
+            f"handlers need level {GROUPED_HANDLERS} in group {target}: start all its nodes with "
+            "this release and the same program"
+        )
+    theirs = await links.call(target, "handlers", kind=UsableHandlers)
+    for name in sorted(names):
+        if name not in theirs or not _fits(ours.get(name), theirs[name]):
+            raise TryAgain(
+                f"group {target} lacks handler {name!r}, or has another version of it: run the "
+                "same program on all nodes"
+            )
+
+
+def _fits(ours: Meaning | None, theirs: Meaning | None) -> bool:
+    if ours is None:
+        return True
+    return theirs is not None and ours.is_same(theirs) and ours.layout == theirs.layout

@@ -1,0 +1,38 @@
+"""The program of simulated groups. Its handlers reach the data in all ways that a move must see."""
+
+from pyraft_fast._commands.handlers.signatures import Key, read_handler, write_handler
+
+
+@write_handler
+def relay(node, key: Key, *words: str):
+    reply = node.call(*words)
+    return int(reply) if isinstance(reply, float) else reply
+
+
+def borrow(node, words):
+    """BORROW key command ...: runs the function of a built-in command."""
+    return node.worker.get_handler(words[2])[0](node, words[2:])
+
+
+@write_handler
+def stock(node, key: Key, *items: str):
+    node.data[key] = dict.fromkeys(items, (None, 1.5, b"\xff")) | {"marks": {7: []}}
+    return len(items)
+
+
+@write_handler
+def mark(node, key: Key):
+    """Changes a record in place, and keeps its count in a key that the call does not name."""
+    marks = node.data[key]["marks"][7]
+    marks.append(None)
+    node.data[f"{{{key}}}:count"] = len(marks)
+    return len(marks)
+
+
+@read_handler
+def marks(node, key: Key):
+    return node.data.get(f"{{{key}}}:count")
+
+
+HANDLERS = {"relay": relay, "stock": stock, "mark": mark, "marks": marks}
+HANDLERS["borrow"] = [borrow, "we", 3, 0]
