@@ -134,6 +134,9 @@ class InlineSnapshotWriter(SnapshotWriter):
         super().__init__(*given)
         self._owner = owner
 
+    def _in_thread(self, job: Callable[[], None]) -> None:
+        self._loop.run_in_executor(None, job)
+
     def start(self, meta: Meta, items: Callable[[], Any]) -> None:
         """See `SnapshotWriter`."""
         self._meta, self._path = meta, self._owner.snapshot_path(meta.index)

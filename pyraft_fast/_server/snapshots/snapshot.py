@@ -222,9 +222,7 @@ class SnapshotWriter:
             if copy_to is None:
                 future.set(self._path)
             else:
-                self._loop.run_in_executor(
-                    None, copy_and_answer, self._disk, self._path, copy_to, future
-                )
+                self._in_thread(partial(copy_and_answer, self._disk, self._path, copy_to, future))
 
     def stop(self) -> None:
         """Abandon the snapshot in progress, and notify the waiters."""
