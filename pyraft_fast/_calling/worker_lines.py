@@ -20,12 +20,12 @@ import select
 import socket
 import threading
 import time
-import weakref
 from collections import deque
 from collections.abc import Callable
 from itertools import count
 from math import inf
 from typing import Any, Final
+from weakref import WeakValueDictionary, finalize
 
 from pyraft_fast._calling import objects
 from pyraft_fast._calling.answers import decode_resp
@@ -70,7 +70,7 @@ class WorkerLine:
         self._socket = connection
         # Only when the line is gone can no thread and no loop be using the descriptor. In a cycle,
         # `__del__` could come after the socket's own finalizer, which warns.
-        weakref.finalize(self, connection.close).atexit = False
+        finalize(self, connection.close).atexit = False
         self._pool = pool
         self._reader = FrameReader()
         self._numbers = count()
@@ -254,8 +254,10 @@ class WorkerLines:
         self._connect = connect
         self._loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
-        self._lines: dict[WorkerLine, None] = {}
-        self._by_loop: dict[asyncio.AbstractEventLoop, WorkerLine] = {}
+        # A line belongs to its loop, its calls or the pool. If we held it too, a loop that the
+        # program drops without closing it could never be freed. The keys are ids.
+        self._lines: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
+        self._by_loop: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
         self._pool: list[WorkerLine] = []
         self._loop.call_later(SWEEP_SECONDS, self._sweep)
 
@@ -287,21 +289,26 @@ class WorkerLines:
                 if line.is_open:
                     return line
         line = WorkerLine(self._connect(), None, self._pool)
-        self._lines[line] = None
+        self._lines[id(line)] = line
         return line
 
     def _line_of(self, loop: asyncio.AbstractEventLoop) -> WorkerLine:
-        line = self._by_loop.get(loop)
+        line = self._by_loop.get(id(loop))
         if line is None or not line.is_open:
-            line = self._by_loop[loop] = WorkerLine(self._connect(), loop)
+            line = self._by_loop[id(loop)] = WorkerLine(self._connect(), loop)
             line.is_shared = loop is self._loop
-            self._lines[line] = None
+            self._lines[id(line)] = line
         return line
+
+    def _all(self) -> list[WorkerLine]:
+        """A copy, since other threads add lines."""
+        lines = [reference() for reference in self._lines.valuerefs()]
+        return [line for line in lines if line is not None]
 
     def _sweep(self) -> None:
         """Read the lines that nobody else does, and drop those that are of no use."""
         self._loop.call_later(SWEEP_SECONDS, self._sweep)
-        for line in list(self._lines):
+        for line in self._all():
             if line.calls and not line.was_read:
                 line.flush()
                 line.receive()
@@ -309,23 +316,20 @@ class WorkerLines:
             if not line.calls and line.loop is not None and line.loop.is_closed():
                 line.close()
             if not line.is_open:
-                del self._lines[line]
-        for loop, line in list(self._by_loop.items()):
-            if not line.is_open and loop.is_closed():
-                del self._by_loop[loop]
+                del self._lines[id(line)]
 
     def descriptors(self) -> list[int]:
         """Those that a forked child must release."""
-        return [line.fd for line in list(self._lines)]
+        return [line.fd for line in self._all()]
 
     def read_all(self) -> None:
         """Do what the lines' own readers would."""
-        for line in list(self._lines):
+        for line in self._all():
             line.flush()
             line.receive()
 
     def close(self) -> None:
         """End all connections, after reading their last answers."""
         self.read_all()
-        for line in list(self._lines):
+        for line in self._all():
             line.close()
