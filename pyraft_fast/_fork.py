@@ -12,7 +12,6 @@ replaced if it falls asleep instead. Callers limit how long it may hang later.
 from __future__ import annotations
 
 import contextlib
-import gc
 import os
 import signal
 import time
@@ -21,7 +20,7 @@ from functools import partial
 from typing import Final
 
 from pyraft_fast._native._forking import bare_fork, probe_malloc, wait_readable
-from pyraft_fast._platform import DESCRIPTORS, has_default_policy, outlive_parent, set_batch
+from pyraft_fast._platform import DESCRIPTORS, has_default_policy, set_batch
 
 NICENESS: Final = 5  # gives the child about a third of a contended CPU
 START_SECONDS_MAX: Final = 1.0  # to keep trying, and to wait for one child; nobody is served
@@ -56,21 +55,6 @@ def fork_for_program() -> int:
             use_one_thread()
         except BaseException:
             os._exit(1)
-    return pid
-
-
-def fork_to_last() -> int:
-    """Like `fork_for_program`, for a child that is not expendable, and may outlive this process."""
-    is_collecting, score = gc.isenabled(), b"0"
-    with contextlib.suppress(OSError), open(OOM_SCORE, "rb", 0) as file:
-        score = file.read()
-    pid = fork_for_program()
-    if pid == 0:
-        outlive_parent()
-        _set_oom_score(score)
-        gc.freeze()  # the parent's garbage is the parent's to finalize
-        if is_collecting:
-            gc.enable()
     return pid
 
 

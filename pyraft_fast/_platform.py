@@ -159,6 +159,19 @@ def describe_process(pid: int) -> ProcessInfo:
         return ProcessInfo(int(parent), int(session), is_fork, command.read())
 
 
+def is_running(pid: int) -> bool:
+    """Whether any process has this pid. On Linux, one that only waits to be reaped has ended."""
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    except PermissionError:  # it belongs to another user
+        pass
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", "rb") as stat:
+        return stat.read().rpartition(b")")[2].split()[:1] != [b"Z"]
+    return True
+
+
 def has_exited(process: subprocess.Popen[bytes]) -> bool:
     """Whether a child has exited. On Linux, its pid stays reserved until it is waited for."""
     if not IS_LINUX:
@@ -182,12 +195,6 @@ def signal_when_orphaned(number: int) -> Callable[[], object]:
     import ctypes
 
     return partial(ctypes.CDLL(None).prctl, PR_SET_PDEATHSIG, number)
-
-
-def outlive_parent() -> None:
-    """Undo the rule that a child of `_fork` dies with its parent."""
-    if IS_LINUX:
-        signal_when_orphaned(0)()
 
 
 _pipe_to_children: Final = cache(os.pipe)  # we write nothing, and our end closes when we die

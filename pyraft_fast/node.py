@@ -174,7 +174,7 @@ class RaftNode(NodeContextManager):
 
     def get_peers(self) -> dict[str, Peer]:
         """The other members by id. The information may be up to a second old."""
-        info = self.engine.info()
+        info = self.engine.cluster_info()
         found: dict[str, Peer] = {}
         for member in info.get("members", []):
             nid = str(member["nid"])
@@ -196,7 +196,7 @@ class RaftNode(NodeContextManager):
         """
         if self.state != "l":
             return None
-        members = self.engine.info().get("members", [])
+        members = self.engine.cluster_info().get("members", [])
         waits = [int(member.get("contact_ms", 0)) for member in members]
         return max([0, *waits]) / 1000
 
@@ -280,6 +280,8 @@ class RaftNode(NodeContextManager):
         self, words: list[Any], blocks: bool = False, level: ReadLevel | None = None,
         timeout: float | None = None,
     ) -> Future:  # fmt: skip
+        if timeout is not None and self._is_left_to_server():
+            timeout = None  # no retry could help
         return self._sender.ask(words, blocks, level, timeout)
 
     def changes(
@@ -507,7 +509,7 @@ class RaftNode(NodeContextManager):
 
     def info_fields(self) -> dict[str, Any]:
         """The fields that INFO shows."""
-        return self.engine.info()
+        return self.engine.fetch_info()
 
     def reset_stats(self) -> None:
         """Zero the counters that INFO shows."""

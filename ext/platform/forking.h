@@ -40,7 +40,7 @@ static pid_t fork_interpreter(int may_use_libc) {
         return pid;
     }
     /* This comes first, since any later step may hang while it holds the node's ports. */
-#if defined(__linux__) && !defined(PYRAFT_FAST_POSIX) /* only then can `outlive_parent` undo it */
+#if defined(__linux__) && !defined(PYRAFT_FAST_POSIX)
     prctl(PR_SET_PDEATHSIG, SIGKILL);
 #endif
     if (getppid() != parent)

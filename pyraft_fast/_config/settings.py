@@ -180,6 +180,14 @@ def _shown(value: object) -> str:
     return repr(value[:100] if isinstance(value, str) else value)[:100]
 
 
+def _object_name(value: object) -> str:
+    """Read the name of something that can be imported."""
+    module, _, name = _text(value).partition(":")
+    if not all(part.isidentifier() for part in f"{module}.{name}".split(".")):
+        raise ConfigError(f"{_shown(value)} is not MODULE:NAME, as in shop.state:node")
+    return f"{module}:{name}"
+
+
 def _sync_mode(value: object) -> str:
     """Read a sync mode; Redis calls one of them `no`."""
     return one_of("always", "everysec", "never")("never" if value == "no" else value)
@@ -550,6 +558,12 @@ class Settings:
         "it down; no worker has node.data then",
         default=False,
     )
+    dedicated_from: str | None = _setting(
+        "--dedicated-from MODULE:NAME",
+        "like --dedicated, and names the node that this process imports, or a function that "
+        "makes it",
+        _object_name,
+    )
     priority: int = _setting(
         "--priority N",
         "leadership moves to the voter with the highest that can take writes; with 0, a node "
@@ -761,6 +775,7 @@ class Settings:
         others = other_members(self.ensemble, self.nid, self.addr)
         self.alone_in_list = bool(self.ensemble) and not others
         self.ensemble = others
+        self.dedicated = self.dedicated or self.dedicated_from is not None
         self.folder = _absolute(self.folder)
         self.password = _one_password(self.password, self.password_file)
         self.tls_key_file_pass = _one_password(self.tls_key_file_pass, self.tls_key_pass_file)

@@ -21,6 +21,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, Final, TypeVar
 
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import StartError
 
 T = TypeVar("T")
@@ -120,7 +121,15 @@ def start_ticker(function: Callable[[], bool], seconds: float) -> None:
     """Call a function regularly in a thread until it returns False. Not under gevent."""
 
     def run() -> None:
-        while function():
+        has_failed = False
+        while True:
+            try:
+                if not function():
+                    return
+            except Exception:  # its owner believes that this thread runs, and starts no other
+                if not has_failed:
+                    get_logger(__name__).exception("a timer failed: %r", function)
+                has_failed = True
             time.sleep(seconds)
 
     if not has_greenlets():
@@ -141,6 +150,16 @@ def wait_for_thread(thread: threading.Thread, seconds: float | None = None) -> N
     until = math.inf if seconds is None else time.monotonic() + seconds
     while thread.is_alive() and time.monotonic() < until:
         time.sleep(POLL_SECONDS)
+
+
+def wait_for_event(event: threading.Event, seconds: float) -> bool:
+    """Like `Event.wait`, which under gevent fails if two real threads call it at once."""
+    if not has_greenlets():
+        return event.wait(seconds)
+    until = time.monotonic() + seconds
+    while not event.is_set() and time.monotonic() < until:
+        time.sleep(POLL_SECONDS)
+    return event.is_set()
 
 
 def _keep_hub(is_needed: Callable[[], bool]) -> Any:

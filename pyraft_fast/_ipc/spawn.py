@@ -178,7 +178,7 @@ def start_child(
         undo.callback(os.close, to_consensus)
         with theirs, contextlib.ExitStack() as lent:
             ours = (theirs.fileno(), ring.fd, mailbox.fd, to_serving, to_consensus)
-            shared = [_above_stdio(fd, lent) for fd in (*ours, listen_fd, lock_fd)]
+            shared = [above_stdio(fd, lent) for fd in (*ours, listen_fd, lock_fd)]
             process = _execute(module, shared)
         undo.pop_all()
     return Child(process, pipe, ring, mailbox, to_serving, to_consensus)
@@ -209,7 +209,7 @@ def is_open(fd: int) -> bool:
     return True
 
 
-def _above_stdio(fd: int, lent: contextlib.ExitStack) -> int:
+def above_stdio(fd: int, lent: contextlib.ExitStack) -> int:
     """Return `fd`, or a copy if it is 0, 1 or 2, as happens without standard streams."""
     if fd > 2:
         return fd

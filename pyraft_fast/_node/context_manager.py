@@ -2,7 +2,8 @@
 
 The block starts once the node can answer commands. However the block exits, the node has shut down
 cleanly afterwards. Unless the program handles SIGTERM and SIGHUP itself, they interrupt the block
-with an exception, as Ctrl-C does, and the program exits with status 0.
+with an exception, as Ctrl-C does, and the program exits with status 0. If it does handle SIGTERM or
+Ctrl-C, they still end the wait for the node.
 
 Slow steps run in a thread, so nothing here blocks the event loop.
 """
@@ -17,8 +18,15 @@ from collections.abc import AsyncIterator
 from types import TracebackType
 from typing import Final, NoReturn, TypeVar
 
+from pyraft_fast._ipc.loop import soon
 from pyraft_fast._node.lifecycle import Lifecycle
-from pyraft_fast._server.process.signals import POLL_SECONDS, on_signals, polling
+from pyraft_fast._server.process.signals import (
+    POLL_SECONDS,
+    after_own_handlers,
+    on_signals,
+    polling,
+)
+from pyraft_fast.errors import StartError
 from pyraft_fast.future import Future, in_thread
 
 ENDING: Final = (signal.SIGTERM, signal.SIGHUP)  # Python already turns SIGINT into an exception
@@ -32,6 +40,7 @@ class _WithBlock:
     signals: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
     starting: Future | None = None  # the start, which runs in another thread
     coroutine: asyncio.Task[object] | None = None
+    is_lifespan: bool = False  # the block is a web server's, and does not use the node itself
     is_waiting: bool = False  # the block is in `wait_stopped`
     is_signalled: bool = False  # a signal has asked the block to exit
 
@@ -53,8 +62,9 @@ class NodeContextManager(Lifecycle):
 
         self._with_block.signals.enter_context(on_signals(end, ENDING))
         try:
-            self.start()
-            self.wait_ready()
+            with after_own_handlers(self.shutdown):
+                self.start()
+                self.wait_ready()
         except BaseException:
             self.__exit__()
             raise
@@ -78,18 +88,33 @@ class NodeContextManager(Lifecycle):
 
         self._with_block.signals.enter_context(polling(loop))
         self._with_block.signals.enter_context(on_signals(end, ENDING))
+        self._note_request()
         starting = self._with_block.starting = in_thread(
             self._start_and_wait, f"pyraft-start-{self.nid}"
         )
         try:
-            await starting
+            await self._wait_for_start(starting)
         except BaseException as error:
             await self.__aexit__(type(error), error, None)
             raise
         return self
 
+    async def _wait_for_start(self, starting: Future) -> None:
+        loop = asyncio.get_running_loop()
+        is_over = asyncio.Event()
+        starting.add_done_callback(lambda _: soon(loop, is_over.set))
+        with after_own_handlers(lambda: soon(loop, is_over.set)):
+            await is_over.wait()
+        if starting.done():
+            await starting
+        elif not self._with_block.is_lifespan:  # a server goes on to its ordinary shutdown
+            raise StartError(f"node {self.nid} stopped before it was ready: it was told to stop")
+
     def _start_and_wait(self) -> None:
         self.start()
+        sharing = self._this_run.sharing
+        if self._with_block.is_lifespan and sharing is not None and sharing.joins_running_server():
+            return  # uvicorn gives up a reload if a new worker takes 5 s, so only its calls wait
         self.wait_ready()
 
     async def __aexit__(
@@ -113,7 +138,8 @@ class NodeContextManager(Lifecycle):
         """Stop the node, which may still be starting."""
         while self._with_block.starting is not None and not self._with_block.starting.done():
             # Before that, start() would overlook a shutdown().
-            if self.engine.running or self.engine.remote:
+            is_sharing = self._this_run.sharing is not None and not self._stopped.is_set()
+            if self.engine.running or is_sharing:
                 self.shutdown()
             with contextlib.suppress(Exception):
                 self._with_block.starting.get(POLL_SECONDS)
@@ -131,10 +157,17 @@ class NodeContextManager(Lifecycle):
 
     @contextlib.asynccontextmanager
     async def lifespan(self, _app: object) -> AsyncIterator[None]:
-        """Run the node with a web application: `FastAPI(lifespan=node.lifespan)`."""
+        """Run the node with a web application: `FastAPI(lifespan=node.lifespan)`.
+
+        A server's first workers wait until the node can answer. Those of a reload start at once.
+        """
         self.is_shared = True
-        async with self:
-            yield
+        self._with_block.is_lifespan = True
+        try:
+            async with self:
+                yield
+        finally:
+            self._with_block.is_lifespan = False
 
     async def wait_stopped(self) -> int:
         """Serve until the node stops, and return its `exit_status`.

@@ -20,7 +20,7 @@ from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, st
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._node.never_started import cancel_reminder
 from pyraft_fast._server.cluster.roles import LETTERS
-from pyraft_fast._server.process import forks, startup
+from pyraft_fast._server.process import forks, importing, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.exits import Exit, has_log_handler, print_error
@@ -34,7 +34,7 @@ from pyraft_fast.machines._machines import Machines
 from pyraft_fast.worker.worker import Worker
 
 if TYPE_CHECKING:
-    from pyraft_fast._server.relay.shared_node import SharedNode
+    from pyraft_fast._server.relay.shared_node import Assignment, SharedNode
     from pyraft_fast._server.web.server import Web
 
 T = TypeVar("T")
@@ -61,6 +61,8 @@ class _OpenProperty(Generic[T]):
 class _Run:
     """The state of one run of a node. It is one object because nodes need few attributes."""
 
+    modules: list[str]  # those of the program that have made and started the node
+    is_requested: bool = False  # the program has asked for a start
     sharing: SharedNode | None = None
     has_started: threading.Event = dataclasses.field(default_factory=threading.Event)  # or failed
     with_program: threading.Thread | None = None  # stops the node when the program exits
@@ -94,7 +96,7 @@ class Lifecycle(DataView):
         self._shutdown_lock = threading.RLock()  # a signal handler may interrupt its holder
         self._stopped = threading.Event()
         self._stopped.set()
-        self._this_run = _Run()
+        self._this_run = _Run(importing.modules_being_imported())
         self._web: Web | None = None
 
     @property
@@ -181,20 +183,46 @@ class Lifecycle(DataView):
                 f"nothing calls {', '.join(unused)} of pyraft here, since Raft runs in another "
                 "process; use callbacks such as on_leader"
             )
-        is_shared = (self.is_shared or self.settings.dedicated) and self.engine.uses_folder
-        run = self._this_run = _Run()
-        if is_shared:
+        self._note_request()
+        if importing.postpone_start is not None and self.engine.uses_folder:
+            importing.postpone_start(self, self._start_run)
+        else:
+            self._start_run()
+
+    def _note_request(self) -> None:
+        """Call this in the thread in which the program asks for a start."""
+        run = self._this_run
+        run.is_requested = True
+        # The outermost import comes first, since it may prepare the others, as wsgi.py does.
+        modules = [*importing.modules_being_imported(), *run.modules]
+        if caller := importing.calling_module():
+            modules.append(caller)
+        run.modules = [*dict.fromkeys(modules)]
+
+    def _is_left_to_server(self) -> bool:
+        """Whether this is a web server's node in a program that will not start it.
+
+        A management command is one. Another thread may just be ahead of the main one, though.
+        """
+        if self._this_run.is_requested or self.engine.has_run or not self.is_shared:
+            return False
+        return threading.current_thread() is threading.main_thread()
+
+    def _start_run(self, assignment: Assignment | None = None) -> None:
+        """The real start. `assignment` is given in a dedicated process."""
+        is_shared = self.is_shared or self.settings.dedicated or assignment is not None
+        run = self._this_run = _Run(self._this_run.modules, is_requested=True)
+        if is_shared and self.engine.uses_folder:
             from pyraft_fast._server.relay.shared_node import SharedNode  # optional
 
             run.sharing = SharedNode(
-                self, self._sender, self._serve, self._hand_over, run.has_started,
-                self._serve_forked,
-            )  # fmt: skip
+                self, self._sender, self._serve, self._hand_over, run.has_started, assignment
+            )
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()
         try:
-            if run.sharing is None or run.sharing.enter():
+            if run.sharing is None or run.sharing.enter(run.modules):
                 self._serve()
         except BaseException:
             if run.sharing is not None:
@@ -234,18 +262,6 @@ class Lifecycle(DataView):
             self.shutdown()
             raise
         self._supervisor.start()
-
-    def _serve_forked(self, prepare: Callable[[], None]) -> None:
-        """Run the node in a dedicated process, which has none of the worker's threads or loops."""
-        run = self._this_run = _Run(self._this_run.sharing)
-        self.shutdown_event, self._stopped = threading.Event(), threading.Event()
-        self._shutdown_lock = threading.RLock()
-        self._supervisor.loop = None
-        try:
-            prepare()
-            self._serve()
-        finally:
-            run.has_started.set()
 
     def _stop_serving(self, withdraw: Callable[[], None]) -> None:
         """Undo `_serve`. `withdraw` is called once our tasks and services need the node no more."""
@@ -309,11 +325,26 @@ class Lifecycle(DataView):
                     raise NoAnswer(f"node {self.nid} is not ready: {error}") from None
                 if now >= warn_at:
                     warn_at = now + again
-                    self.log_warn(f"not ready yet, still waiting: {error}")
+                    self.log_warn(f"not ready yet, still waiting{self._awaited_members()}: {error}")
             self.shutdown_event.wait(READY_AGAIN_SECONDS)
         self._exit.see()
         why = self.exit_reason or "it was told to stop"
         raise StartError(f"node {self.nid} stopped before it was ready: {why}")
+
+    def _awaited_members(self) -> str:
+        """Name the members that a node without a leader has no link to, for its warning."""
+        info = self.engine.cluster_info()
+        if info.get("leader_nid"):
+            return ""
+        awaited = self.settings.others
+        if members := info.get("members"):
+            awaited = [
+                (member["nid"], member["addr"]) for member in members if not member.get("up")
+            ]
+        names = [
+            f"node {nid} at {addr}" if nid else addr for nid, addr in awaited if nid != self.nid
+        ]
+        return f" for {', '.join(names)}" if names else ""
 
     def shutdown(self) -> None:
         """Begin to stop: hand over leadership and disconnect clients. Use `join()` to wait."""

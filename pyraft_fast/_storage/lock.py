@@ -64,10 +64,15 @@ def lock_folder(
                 ) from None
         time.sleep(LOCK_POLL_SECONDS)
     if not traceless:
-        with contextlib.suppress(OSError):  # the pid is only informational
-            os.ftruncate(fd, 0)
-            os.pwrite(fd, f"{os.getpid()}\n".encode("ascii"), 0)
+        record_holder(fd)
     return fd
+
+
+def record_holder(fd: int) -> None:
+    """Write our pid into the lock file."""
+    with contextlib.suppress(OSError):  # the pid is only informational
+        os.ftruncate(fd, 0)
+        os.pwrite(fd, f"{os.getpid()}\n".encode("ascii"), 0)
 
 
 def is_in_use(folder: str, nid: str) -> bool:

@@ -332,6 +332,34 @@ def test_replay_does_not_join_the_running_node(server: Server, tmp_path: Path) -
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+def test_a_program_that_never_starts_the_node_is_told_to_use_a_client(server: Server) -> None:
+    node = shared_node(server.folder, server.port)
+    answer = node.retrying(WAIT_SECONDS)[Shop].up()
+    with pytest.raises(TryAgain, match=r"call it through pyraft_fast\.client\.Client"):
+        answer.get(0)
+
+
+LATE_CHECKPOINT = """
+import sys, threading
+from pyraft_fast import Node
+
+def save():
+    threading.main_thread().join()
+    node.checkpoint(sys.argv[1] + "/copy")
+
+node = Node("1", "127.0.0.1:0", folder=sys.argv[1] + "/data")
+node.start()
+node.wait_ready()
+threading.Thread(target=save).start()
+"""
+
+
+def test_a_checkpoint_is_copied_after_the_main_thread_has_ended(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", LATE_CHECKPOINT, tmp_path]
+    subprocess.run(command, cwd=ROOT, check=True, timeout=WAIT_SECONDS)
+    assert (tmp_path / "copy").exists()
+
+
 def has_stopped(node: Node) -> bool:
     return node.join(WAIT_SECONDS)
 

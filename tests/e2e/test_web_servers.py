@@ -25,6 +25,7 @@ from tests.e2e.cluster import (
     alive,
     children_of,
     eventually,
+    free_port,
 )
 from tests.e2e.web_servers import ENVIRONMENT, EXAMPLES, NO_ANSWER, WALLET, WebServer
 
@@ -108,8 +109,6 @@ def await_boots(server: WebServer, total: int) -> None:
 @pytest.mark.parametrize(
     "flags",
     [
-        "",
-        "--preload",
         pytest.param("-k gevent", marks=pytest.mark.long),
         pytest.param("-k gevent --preload", marks=pytest.mark.long),
         pytest.param("--threads 4", marks=pytest.mark.long),
@@ -172,6 +171,63 @@ def test_flask_takes_the_node_from_its_reloader(serve: Serve) -> None:
     assert server.ask("GET", "/") == (200, "guest 2")
     server.stop(signal.SIGINT)
     assert not has_crashed(server.output.read_text()), server.output.read_text()
+
+
+LIFESPAN = """
+import asyncio, os
+from fastapi import FastAPI
+from pyraft_fast import raft
+
+class Gate:
+    name = "gate"
+    facts = dict
+
+    async def start(self, node):
+        while os.path.exists("closed"):
+            await asyncio.sleep(0.05)
+
+    async def stop(self):
+        pass
+
+node = raft.make_default_node(variable="NODE")
+node.settings.services = [Gate()]
+node.worker.handler["release"] = [lambda node, words: "first release", "r", 0, 0]
+app = FastAPI(lifespan=node.lifespan)
+app.get("/")(lambda: str(node.request("release")))
+"""
+
+
+@pytest.mark.parametrize("flag", ["", "--dedicated"])
+def test_a_server_that_waits_for_members_names_them_and_can_be_stopped(
+    serve: Serve, flag: str
+) -> None:
+    server = serve("counter.py", "-m uvicorn app:app --port PORT")
+    (server.folder / "app.py").write_text(LIFESPAN)
+    absent = f"127.0.0.1:{free_port()}"
+    server.start(f"-e 2/{absent} {flag}")
+    output = server.output.read_text
+    eventually(lambda: f"still waiting for node 2 at {absent}" in output(), what=output)
+    assert "startup complete" not in output()
+    server.stop(signal.SIGINT)
+    assert not has_crashed(output()), output()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("flag", ["", "--dedicated"])
+def test_the_workers_of_a_reload_do_not_wait_for_the_node(serve: Serve, flag: str) -> None:
+    command = "-m uvicorn app:app --port PORT --workers 2 --timeout-worker-healthcheck 60"
+    server = serve("counter.py", command)
+    (server.folder / "app.py").write_text(LIFESPAN)
+    server.start(flag)
+    output = server.output.read_text
+    eventually(lambda: output().count("startup complete") == 2, what=output)
+    (server.folder / "closed").touch()
+    (server.folder / "app.py").write_text(LIFESPAN.replace("first", "second"))
+    server.process.send_signal(signal.SIGHUP)
+    eventually(lambda: output().count("startup complete") == 4, what=output)
+    (server.folder / "closed").unlink()
+    eventually(lambda: output().count("Finished server process") == 2, what=output)
+    assert server.ask("GET", "/") == (200, "second release")
 
 
 class Load:

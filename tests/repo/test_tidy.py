@@ -92,6 +92,7 @@ def test_no_module_is_an_orphan() -> None:
         "syncobj_driver",
     }  # programs that the benchmark starts
     entries |= {"plugin"}  # pytest imports it
+    entries |= {"dedicated_main"}  # a new interpreter imports it
     tools = re.findall(r'_tool\("([\w.]+)"\)', (ROOT / "pyraft_fast/cli.py").read_text())
     imported = {f"pyraft_fast._tools.{name}" for name in tools}
     for _, node in nodes_of(PYTHON):

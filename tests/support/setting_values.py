@@ -19,6 +19,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "on_divergence": [("stop", "stop")],
     "heartbeat_ms": [("10", 10), ("100", 100)],
     "election_ms": [("400-500", (400, 500)), ("400", (400, 800))],
+    "dedicated_from": [("shop.state:node", "shop.state:node")],
     "priority": [("0", 0), ("1000", 1000)],
     "log_max": [("1", 1), ("1_000", 1000)],
     "password": [("word", "word")],

@@ -157,8 +157,8 @@ class Waits:
         self.loop.call_soon_threadsafe(run)
 
     def count_parked(self) -> int:
-        """Count the waiters whose first attempt has found nothing."""
-        return sum(waiter.wait is not None for waiter in self.waiters)
+        """Count the waiters whose first attempt has found nothing. Any thread may ask."""
+        return sum(waiter.wait is not None for waiter in list(self.waiters))
 
     def begin(self, row: BoundCommand, words: Words, offset: int) -> Future:
         """Run a command that may wait; the future gets its answer."""

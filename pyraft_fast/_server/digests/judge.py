@@ -273,7 +273,7 @@ class Judge:
 
     def differing(self) -> dict[str, PeerDigests]:
         """The nodes whose data are known to differ from ours."""
-        return {nid: peer for nid, peer in self._peers.items() if peer.differs}
+        return {nid: peer for nid, peer in self._peers.copy().items() if peer.differs}
 
     def agreed(self) -> int:
         """The highest index up to which a majority is known to have this node's data.

@@ -33,7 +33,7 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.loop import new_loop
-from pyraft_fast._ipc.os_threads import run_greenlets, start_thread
+from pyraft_fast._ipc.os_threads import run_greenlets, start_thread, wait_for_event
 from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
@@ -64,10 +64,16 @@ logger = get_logger(__name__)
 
 STOP_SECONDS: Final = 5.0
 SETTLE_SECONDS_MAX: Final = 10.0  # after a start, for members to report their commands
+INFO_SECONDS_MAX: Final = 1.0  # that another thread waits for the loop to gather INFO
 HANDLER: Final = Caller(is_nested=True)
 CALLS_PER_TURN: Final = 1024  # in-process commands dispatched before sockets are polled again
 SpawnMaker = Callable[[Settings, socket.socket, int], Spawn]
 CHILD_STOP_SHARE: Final = 0.75  # of the stop timeout, for handing over leadership
+NOT_RUNNING: Final = "the node is not running; the command was not executed"
+NOT_STARTED: Final = (
+    f"{NOT_RUNNING}. If another program runs the node, such as a web server, call it through "
+    "pyraft_fast.client.Client"
+)
 
 
 class RemoteEngine(Protocol):
@@ -214,6 +220,38 @@ class Engine:
         if (reported := self._reported()) is not None:
             return {**node_status.gather(self._host, self.settings, None), **reported}
         return node_status.gather(self._host, self.settings, self._service)
+
+    def fetch_info(self) -> dict[str, Any]:
+        """`info` for any thread. The serving loop gathers it, since that walks the loop's data."""
+        if not self._ident or self.in_loop() or self.in_direct_read():
+            return self.info()
+        fields: dict[str, Any] = {}
+        is_gathered = threading.Event()
+
+        def gather() -> None:
+            fields.update(self.info())
+            is_gathered.set()
+
+        self.soon(gather)
+        if wait_for_event(is_gathered, INFO_SECONDS_MAX):
+            return fields
+        return self.info()  # the loop is stuck in a command, or waits for the caller's `data_lock`
+
+    def cluster_info(self) -> dict[str, Any]:
+        """The few fields of `info` that say who leads, and who the members are."""
+        if (reported := self._reported()) is not None:
+            return reported
+        return node_status.gather_cluster(self._service)
+
+    @property
+    def has_run(self) -> bool:
+        """Whether the node has ever been started in this process."""
+        return self._service is not None
+
+    @property
+    def has_been_ready(self) -> bool:
+        """Whether `catch_up` has ever succeeded in this process."""
+        return self._indexed is not None
 
     def observe(self) -> Future:
         """Gather the figures for monitoring, on the serving loop."""
@@ -393,7 +431,7 @@ class Engine:
             loop.call_soon_threadsafe(service.stop, timeout * CHILD_STOP_SHARE)
         if self.in_loop() or self.in_direct_read():
             return
-        while not self._ended.wait(timeout) and service.writes_last:
+        while not wait_for_event(self._ended, timeout) and service.writes_last:
             pass
         with self._lock:
             if not self._is_started or self._service is not service:
@@ -580,7 +618,7 @@ class Engine:
                 call = self._calls.popleft()
             except IndexError:
                 return
-            call.finish(TryAgain("the node is not running; the command was not executed"))
+            call.finish(TryAgain(NOT_RUNNING if self.has_run else NOT_STARTED))
 
     def _ask(self, name: str, *fields: object) -> Future:
         future, request = Future((name, *fields)), ConsensusRequest(name, fields)
@@ -668,6 +706,10 @@ class Engine:
         """Hand leadership to `nid` ("": the best successor), where priorities will leave it."""
         future = Future(("transfer", nid))
         return self._in_loop_soon(future, lambda service: service.link.choose_leader(future, nid))
+
+    def step_down(self) -> Future:
+        """Hand leadership to the best successor. Priorities may bring it back."""
+        return self._ask("transfer", "")
 
     def status(self) -> Future:
         """Ask consensus for its status, as a dict."""

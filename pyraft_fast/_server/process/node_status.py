@@ -114,6 +114,23 @@ def _snapshots(service: NodeService) -> dict[str, object]:
     }
 
 
+def gather_cluster(service: NodeService | None) -> dict[str, Any]:
+    """Return the fields about the leader and the members. Any thread may call this."""
+    if service is None:
+        return {"process_id": os.getpid(), "state": "c"}
+    role = _role(service)
+    return {
+        "process_id": os.getpid(),
+        "state": LETTERS.get(role.role, "c"),
+        "term": role.term,
+        "index": service.shard.applier.index,
+        "snapshot_index": service.saving.index,
+        "leader_nid": role.leader_nid,
+        "leader_addr": role.leader_addr,
+        "members": members_of(service),
+    }
+
+
 def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[str, Any]:
     """Return one flat dict. Without a service, it has only the fields known before the start."""
     found: dict[str, Any] = {
@@ -121,15 +138,15 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         "nid": settings.nid,
         "addr": settings.addr,
         "clients_max": CLIENTS_MAX,
-        "process_id": os.getpid(),
         "config_file": settings.config_file,
         "fsync": settings.fsync,
         "reads": settings.reads,
         "password": settings.password is not None,
         "tls_port": settings.tls_port or 0,
         "links": _links(settings),
-        "role": "joining", "state": "c",
-    }  # fmt: skip
+        "role": "joining",
+        **gather_cluster(service),
+    }
     if service is None:
         return found
     shard, consensus = service.shard, service.link.process
@@ -148,18 +165,11 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         or (service.readiness.is_replaying and not service.availability.is_current),
         **_snapshots(service),
         log_commands=shard.applier.commands,
-        snapshot_index=service.saving.index,
         role=_part_of(role.role, settings.nid, members),
-        state=LETTERS.get(role.role, "c"),
-        term=role.term,
-        index=shard.applier.index,
         commit_index=max(shard.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
-        leader_nid=role.leader_nid,
-        leader_addr=role.leader_addr,
         serving=role.serving,
         writes_refused=_writes_refused(service),
-        members=members_of(service),
         voters=[member.nid for member in members if member.role == "voter"],
         learners=[member.nid for member in members if member.role != "voter"],
         observers=[member.nid for member in members if member.role == "observer"],

@@ -79,6 +79,38 @@ def on_signals(
                 signal.signal(number, handler)
 
 
+@contextlib.contextmanager
+def after_own_handlers(notify: Callable[[], object]) -> Iterator[None]:
+    """Call `notify` after the program's own handler of SIGINT or SIGTERM, if it has one.
+
+    Such a handler often just sets a flag, which nobody looks at while we keep the program waiting.
+    """
+    own: dict[int, Any] = {}
+
+    def handle(number: int, frame: FrameType | None) -> None:
+        own[number](number, frame)
+        notify()
+
+    if threading.current_thread() is threading.main_thread():
+        for ending in (signal.SIGINT, signal.SIGTERM):
+            handler = signal.getsignal(ending)
+            if _is_of_program(handler):
+                own[ending] = handler
+                signal.signal(ending, handle)
+    try:
+        yield
+    finally:
+        for number, handler in own.items():
+            if signal.getsignal(number) is handle:
+                signal.signal(number, handler)
+
+
+def _is_of_program(handler: object) -> bool:
+    if not callable(handler) or handler is signal.default_int_handler:
+        return False
+    return not _is_of_asyncio(handler) and getattr(handler, "__module__", "") != __name__
+
+
 def _is_of_asyncio(handler: object) -> bool:
     """Whether `asyncio.run` installed this handler."""
     owner = getattr(getattr(handler, "func", None), "__self__", None)

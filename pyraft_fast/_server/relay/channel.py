@@ -5,7 +5,7 @@ From a client:
     hello FILES TIME                  its `CodeStamp`; the node moves if that is newer code
     catch_up ID                       answer once the node has every acknowledged write
     sync ID                           the same for the client's copy of the machines
-    goodbye                           it stops; a dedicated node hangs up, or stops with it
+    goodbye                           it stops; a dedicated node hangs up, or stops with its server
     resign                            stop the node, and never take it over again
 
 From the owner:

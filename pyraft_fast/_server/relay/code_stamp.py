@@ -1,12 +1,18 @@
-"""Tells whether one worker runs newer code than another, as it does after a reload."""
+"""Tells whether one process runs newer code than another, as it does after a reload."""
 
 from __future__ import annotations
 
 import contextlib
 import os
+import stat
 import sys
+import threading
 import time
-from typing import NamedTuple
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
+LOADED_FILES_MAX: Final = 50_000  # further ones are not watched
 
 
 class CodeStamp(NamedTuple):
@@ -21,13 +27,93 @@ class CodeStamp(NamedTuple):
         return is_changed and self.taken_at > other.taken_at
 
 
+def module_globals() -> Iterator[tuple[str, dict[str, Any]]]:
+    """The name and the variables of each imported module outside the standard library."""
+    for name, module in sys.modules.copy().items():
+        if name.partition(".")[0] not in sys.stdlib_module_names:
+            with contextlib.suppress(AttributeError, TypeError):
+                # An ordinary look at a lazy module would import it.
+                yield name, object.__getattribute__(module, "__dict__")
+
+
 def stamp_code() -> CodeStamp:
     """Describe the modules that this process has imported."""
     files = {}
-    for name, module in list(sys.modules.items()):
-        if name.partition(".")[0] not in sys.stdlib_module_names:
-            with contextlib.suppress(AttributeError, KeyError, OSError, TypeError):
-                # An ordinary look at a lazy module would import it.
-                found = os.stat(object.__getattribute__(module, "__dict__")["__file__"])
-                files[name] = f"{found.st_ino} {found.st_size} {found.st_mtime_ns}"
+    for name, variables in module_globals():
+        path = variables.get("__file__")
+        if isinstance(path, str) and (version := _version_of(path)):
+            files[name] = version
     return CodeStamp(files, time.monotonic())
+
+
+def _version_of(path: str) -> str:
+    """A text that changes with the file. It is empty unless there is a regular file."""
+    try:
+        status = os.stat(path)
+    except (OSError, ValueError):
+        return ""
+    if not stat.S_ISREG(status.st_mode):
+        return ""
+    return f"{status.st_ino} {status.st_size} {status.st_mtime_ns}"
+
+
+class LoadedFiles:
+    """The modules that this process runs from now on, and the files that it reads while importing.
+
+    Files that it also writes, such as logs and caches, do not count.
+    """
+
+    def __init__(self) -> None:
+        self.importing_thread: int | None = threading.get_ident()  # only its reads count
+        self._began_at = time.monotonic()
+        self._versions: dict[str, str] = {}
+        self._written: set[str] = set()
+
+        def on_event(event: str, arguments: tuple[Any, ...]) -> None:
+            if event == "exec":
+                self._on_exec(arguments[0])
+            elif event == "open" and self.importing_thread == threading.get_ident():
+                self._on_open(arguments[0], arguments[2])
+
+        sys.addaudithook(on_event)
+
+    @contextlib.contextmanager
+    def ignoring_reads(self) -> Iterator[None]:
+        """Leave out what this block reads, such as the node's own files."""
+        thread = self.importing_thread
+        if thread != threading.get_ident():
+            yield
+            return
+        self.importing_thread = None
+        try:
+            yield
+        finally:
+            self.importing_thread = thread
+
+    def _on_exec(self, code: object) -> None:
+        path = getattr(code, "co_filename", "")
+        if path.endswith(".py"):
+            self._add(path)
+
+    def _on_open(self, file: object, flags: int) -> None:
+        if not isinstance(file, (str, bytes, os.PathLike)):
+            return
+        with contextlib.suppress(OSError):  # the working directory is gone
+            path = os.path.abspath(os.fsdecode(file))
+            if flags & (os.O_WRONLY | os.O_RDWR):
+                self._written.add(path)
+            elif not (path.endswith(".pyc") or path.startswith(SYSTEM_FOLDERS)):
+                self._add(path)
+
+    def _add(self, path: str) -> None:
+        if path not in self._versions and len(self._versions) < LOADED_FILES_MAX:
+            self._versions[path] = _version_of(path)
+
+    def changed_for(self, worker: CodeStamp) -> str:
+        """A file that has changed, if that worker has started after this process. Otherwise ""."""
+        if worker.taken_at < self._began_at:
+            return ""
+        for path, version in self._versions.copy().items():
+            if path not in self._written and _version_of(path) != version:
+                return path
+        return ""

@@ -1,146 +1,159 @@
-"""Forks the process in which a node with `dedicated=True` runs.
+"""Starts the process in which a node with `dedicated=True` runs; see `dedicated_main`.
 
-It is a copy of the worker that has won the folder's lock, so it has the program's machines,
-handlers and tasks. It has none of the worker's connections: a request that the worker has answered
-must end for its client, and a server's port must close with the server.
+It is a new interpreter. A fork would inherit the worker's half-finished imports, the state of its
+random generators, and the locks of its threads.
+
+The worker passes on the folder's lock and the socket for the other workers. On a third descriptor
+it sends a `Request`, and gets one `Report`. Each is a line of JSON.
 """
 
 from __future__ import annotations
 
 import contextlib
-import logging
+import enum
+import json
 import os
-import signal
 import socket
-import stat
+import subprocess
 import sys
 import threading
-from typing import Final, NoReturn, Protocol
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
-from pyraft_fast._fork import fork_to_last
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._platform import DESCRIPTORS
-from pyraft_fast._server.process import forks
-from pyraft_fast.errors import ConfigError, RaftException, StartError
+from pyraft_fast._ipc.boot import PATH_VARIABLE
+from pyraft_fast._ipc.spawn import above_stdio, interpreter, interpreter_flags
+from pyraft_fast._platform import NO_SIGPIPE
+from pyraft_fast._server.relay.code_stamp import CodeStamp
+from pyraft_fast._server.relay.program import NotImportable, Program
+from pyraft_fast.errors import ConfigError, StartError
 
-logger = get_logger(__name__)
+POLL_SECONDS: Final = 0.1
+END_SECONDS_MAX: Final = 10.0  # for a process that is not needed, before it is killed
+READ_BYTES: Final = 64 * 1024
+SCRIPT: Final = (
+    f"import os, sys; sys.path[:] = os.environ.pop({PATH_VARIABLE!r}).split(os.pathsep); "
+    "from pyraft_fast._server.relay.dedicated_main import main; main()"
+)
 
-STARTED, CONFIG_ERROR, START_ERROR = b"+", b"c", b"s"  # the first byte of a report
-# The terminal sends these to the whole server. The node stops after the last worker.
-LEFT_TO_WORKERS: Final = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP)
+
+class Request(NamedTuple):
+    """What the new process needs to know."""
+
+    program: Program
+    code: CodeStamp  # the worker's
+    argv: list[str]
+    folder: str
+    nid: str
+    server_pid: int
+    is_takeover: bool
+
+    @classmethod
+    def decode(cls, line: bytes) -> Request:
+        program, code, *others = json.loads(line)
+        return cls(Program(*program), CodeStamp(*code), *others)
 
 
-class DedicatedNode(Protocol):
-    """The steps that the new process takes, in this order."""
+class Outcome(enum.IntEnum):
+    """How far the new process has come."""
 
-    def start_dedicated(self, lock_fd: int) -> None:
-        """Start the node. `lock_fd` holds the folder's lock."""
+    STARTED = 0
+    NOT_IMPORTABLE = 1
+    CONFIG_ERROR = 2
+    START_ERROR = 3
 
-    def serve_workers(self) -> None:
-        """Return when the node has stopped, which it does once no worker is connected."""
+
+ERRORS: Final[dict[Outcome, type[Exception]]] = {
+    Outcome.NOT_IMPORTABLE: NotImportable,
+    Outcome.CONFIG_ERROR: ConfigError,
+    Outcome.START_ERROR: StartError,
+}
+
+
+class Report(NamedTuple):
+    """The answer to a `Request`."""
+
+    outcome: Outcome
+    reason: str = ""
+
+
+def send_line(connection: socket.socket, message: Request | Report) -> None:
+    """Send a message, unless the other process has ended."""
+    with contextlib.suppress(OSError):
+        connection.sendall(json.dumps(message).encode() + b"\n", NO_SIGPIPE)
 
 
 class Launch:
-    """A process that is starting its node. It waits for a first worker until this is closed."""
+    """A process that is starting its node. Newer code cannot replace it until this is closed.
 
-    def __init__(self, node: DedicatedNode, lock_fd: int) -> None:
-        _flush_output()  # or both processes would write it
+    Raises StartError.
+    """
+
+    def __init__(self, request: Request, lock_fd: int, listener: socket.socket) -> None:
         self._socket, theirs = socket.socketpair()
-        kept_fd = os.dup(lock_fd)  # a fork closes the original
         try:
-            pid = fork_to_last()
-            if pid == 0:
-                _run(node, kept_fd, theirs)
+            with theirs:
+                self._process = _execute([theirs.fileno(), lock_fd, listener.fileno()])
         except OSError as error:
             self.close()
-            raise StartError(f"cannot fork a process for the node: {error}") from None
-        finally:
-            os.close(kept_fd)
-            theirs.close()
-        threading.Thread(target=_reap, args=(pid,), name="pyraft-reaper", daemon=True).start()
+            raise StartError(f"cannot start a process for the node: {error}") from None
+        threading.Thread(target=self._process.wait, name="pyraft-reaper", daemon=True).start()
+        self._socket.settimeout(None)
+        send_line(self._socket, request)
+        self._socket.settimeout(POLL_SECONDS)
 
-    def wait_started(self) -> None:
-        """Raises StartError or ConfigError, as `Node.start` does."""
-        kind = self._socket.recv(1)
-        if kind == STARTED:
-            return
-        with self._socket.makefile(encoding="utf-8", errors="replace") as report:
-            text = report.read()
-        error = ConfigError if kind == CONFIG_ERROR else StartError
-        raise error(text or "the node's process ended while it started")
+    def wait_started(self, is_cancelled: Callable[[], bool]) -> bool:
+        """Returns False if the wait is cancelled. Raises one of `ERRORS` after the process ends."""
+        line = b""
+        while not line.endswith(b"\n"):
+            if is_cancelled():
+                return False
+            has_ended = self._process.returncode is not None  # its children may have the socket
+            try:
+                data = self._socket.recv(READ_BYTES)
+            except TimeoutError:
+                if not has_ended:
+                    continue
+                data = b""
+            except ConnectionError:
+                data = b""
+            if not data:
+                self._wait_ended()
+                raise StartError("the node's process ended while it started")
+            line += data
+        report = Report(*json.loads(line))
+        if report.outcome != Outcome.STARTED:
+            self._wait_ended()
+            raise ERRORS[report.outcome](report.reason)
+        return True
+
+    def stop(self) -> None:
+        """End the process, and wait for that."""
+        self.close()
+        self._process.terminate()
+        self._wait_ended()
+
+    def _wait_ended(self) -> None:
+        """The process shares our lock, so we must not start the node again while it lives."""
+        try:
+            self._process.wait(END_SECONDS_MAX)
+        except subprocess.TimeoutExpired:
+            self._process.kill()
+            self._process.wait()
 
     def close(self) -> None:
-        self._socket.close()
+        """Leave the process to itself."""
+        with self._socket, contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)  # a forked worker may have a copy
 
 
-def _reap(pid: int) -> None:
-    with contextlib.suppress(ChildProcessError):  # the program may reap all its children
-        os.waitpid(pid, 0)
-
-
-def _run(node: DedicatedNode, lock_fd: int, launcher: socket.socket) -> NoReturn:
-    status = 1
-    try:
-        _release_connections(kept=launcher.fileno())
-        _reset_signals()
-        if _start(node, lock_fd, launcher):
-            with launcher, contextlib.suppress(OSError):
-                launcher.sendall(STARTED)
-                launcher.recv(1)
-            node.serve_workers()
-            status = 0
-    except BaseException:
-        logger.exception("the node's process has failed")
-    finally:
-        with contextlib.suppress(Exception):
-            logging.shutdown()
-        _flush_output()
-        os._exit(status)  # the stack and the `atexit` functions are the worker's
-
-
-def _start(node: DedicatedNode, lock_fd: int, launcher: socket.socket) -> bool:
-    try:
-        node.start_dedicated(lock_fd)
-    except RaftException as error:
-        kind = CONFIG_ERROR if isinstance(error, ConfigError) else START_ERROR
-        launcher.sendall(kind + str(error).encode(errors="replace"))
-        return False
-    return True
-
-
-def _flush_output() -> None:
-    for stream in (sys.stdout, sys.stderr):
-        with contextlib.suppress(AttributeError, OSError, ValueError):
-            stream.flush()
-
-
-def _release_connections(kept: int) -> None:
-    """Let go of stream sockets and pipes. Files and datagram sockets stay, as logs use them."""
-    inherited = [fd for fd in map(int, os.listdir(DESCRIPTORS)) if fd > 2 and fd != kept]
-    forks.release([0, *filter(_is_connection, inherited)])
-
-
-def _is_connection(fd: int) -> bool:
-    try:
-        mode = os.fstat(fd).st_mode
-    except OSError:  # it was the folder that we listed
-        return False
-    if not stat.S_ISSOCK(mode):
-        return stat.S_ISFIFO(mode)
-    # `socket.socket` would apply the program's default timeout to the worker's socket too.
-    default_seconds = socket.getdefaulttimeout()
-    socket.setdefaulttimeout(None)
-    try:
-        with socket.socket(fileno=os.dup(fd)) as copy:
-            return copy.type != socket.SOCK_DGRAM
-    finally:
-        socket.setdefaulttimeout(default_seconds)
-
-
-def _reset_signals() -> None:
-    """Remove the handlers of the web server, which would act as if this were a worker."""
-    signal.set_wakeup_fd(-1)
-    for number in signal.valid_signals():
-        if number in LEFT_TO_WORKERS or callable(signal.getsignal(number)):
-            signal.signal(number, lambda *_: None)  # children would inherit SIG_IGN
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)  # `Node.join` then makes it a clean stop
+def _execute(fds: list[int]) -> subprocess.Popen[bytes]:
+    flags = interpreter_flags() + ["-O"] * sys.flags.optimize
+    flags += [f"-W{option}" for option in sys.warnoptions]
+    with contextlib.ExitStack() as lent:
+        shared = [above_stdio(fd, lent) for fd in fds]
+        return subprocess.Popen(
+            [interpreter(), *flags, "-c", SCRIPT, *map(str, shared)],
+            stdin=subprocess.DEVNULL,
+            env={**os.environ, PATH_VARIABLE: os.pathsep.join(map(str, sys.path))},
+            pass_fds=shared,
+        )

@@ -12,6 +12,8 @@ from pyraft_fast._platform import describe_process, peer_of
 
 RELOADER_VARIABLES: Final = ("WERKZEUG_RUN_MAIN", "RUN_MAIN")  # of Flask and of Django
 
+_joined_pid = 0  # see `join_server`
+
 
 def shares_namespace(pid: int) -> bool:
     """Whether the process at the other end of a socket has our pid namespace.
@@ -41,12 +43,20 @@ def reloader_pid() -> int:
     return os.getppid() if is_reloaded else 0
 
 
+def join_server(pid: int) -> None:
+    """Count this process and its forks as part of that server."""
+    global _joined_pid
+    _joined_pid = pid
+
+
 def server_pid() -> int:
     """The first process of this server, which is the same for all its workers.
 
     gunicorn and uWSGI fork their workers, and uvicorn uses multiprocessing. Two programs that one
     shell has started are not related in either way.
     """
+    if _joined_pid:
+        return _joined_pid
     from multiprocessing import parent_process  # slow to import
 
     creator = parent_process()

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._ipc.loop import soon
+from pyraft_fast._platform import peer_of
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp
@@ -18,30 +19,39 @@ from pyraft_fast.future import Future
 
 STATUS_SECONDS: Final = 0.2
 CLOSE_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
-INFO_FIELDS: Final = (
-    "index", "leader_addr", "leader_nid", "members", "process_id", "snapshot_index", "state",
-    "term",
-)  # fmt: skip
 
 
 class Owner:
     """Serves clients from now on. Relay loop only.
 
     `resign` stops the node in this process for good. `hand_over` leaves it to a client whose code
-    replaces `code`.
+    `is_newer`. With `is_takeover`, another process of this server has had the node before.
     """
 
     def __init__(
-        self, journal: Journal, listener: socket.socket, server_pid: int,
-        resign: Callable[[], None], code: CodeStamp, hand_over: Callable[[], object],
-    ) -> None:  # fmt: skip
+        self,
+        journal: Journal,
+        listener: socket.socket,
+        server_pid: int,
+        *,
+        resign: Callable[[], None],
+        is_newer: Callable[[CodeStamp], bool],
+        hand_over: Callable[[], object],
+        is_takeover: bool,
+        is_dedicated: bool,
+    ) -> None:
         self.journal = journal
         self.engine = journal.engine
         self.greeting = GREETING.pack(PROTOCOL, server_pid)
-        self.resign, self.code, self.hand_over = resign, code, hand_over
+        self.resign = resign
+        self.is_newer = is_newer
+        self.hand_over = hand_over
+        self._server_pid = server_pid
+        self._is_takeover = is_takeover
+        self._is_dedicated = is_dedicated
         self.clients: set[ClientChannel] = set()
         self.is_leaving = False
-        self._needs_clients = False
+        self._is_server_done = False  # its first process has stopped using the node
         self.successor: CodeStamp | None = None  # the newer code to which the node moves
         self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
@@ -50,24 +60,43 @@ class Owner:
         """Send the node's status now, and regularly as long as there are clients."""
         if self._timer is not None:
             self._timer.cancel()
-        if self.clients:
-            info = self.engine.info()
-            status: dict[str, object] = {name: info[name] for name in INFO_FIELDS if name in info}
-            level = self.journal.store.level
-            data = frame("status", {**status, "role": self.engine.role, "level": level})
-            for client in self.clients:
-                if client.has_space.is_set():
-                    client.send(data)
-            self._timer = asyncio.get_running_loop().call_later(STATUS_SECONDS, self.report)
+        if not self.clients:
+            return
+        self._timer = asyncio.get_running_loop().call_later(STATUS_SECONDS, self.report)
+        status = {
+            **self.engine.cluster_info(),
+            "role": self.engine.role,
+            "level": self.journal.store.level,
+            "is_established": self._is_takeover or self.engine.has_been_ready,
+        }
+        data = frame("status", status)
+        for client in self.clients:
+            if client.has_space.is_set():
+                client.send(data)
 
-    def end_with_clients(self) -> None:
-        """Stop the node as soon as no client uses it."""
-        self._needs_clients = True
-        self.resign_if_unused()
+    def release(self, client: ClientChannel) -> None:
+        """Hang up on a client that has said goodbye, once the node can do without it."""
+        if self._is_dedicated and client.pid == self._server_pid:
+            self._is_server_done = True
+        if self.resign_if_unused():
+            return  # it stays until the node has stopped
+        if self._is_dedicated and self._are_clients_done() and self._can_step_down():
+            # We cannot tell whether new workers will follow. If not, the server's container may
+            # end right after this worker, and kill a leader that has had no time to hand over.
+            close = client.transport.close
+            self.engine.step_down().add_done_callback(lambda _: soon(client.loop, close))
+        else:
+            client.transport.close()
+
+    def _are_clients_done(self) -> bool:
+        return all(client.is_done for client in self.clients)
+
+    def _can_step_down(self) -> bool:
+        return self.engine.role == "leader" and len(self.engine.members.members) > 1
 
     def resign_if_unused(self) -> bool:
-        """Apply the rule of `end_with_clients`. Returns whether the node stops for that reason."""
-        is_unused = self._needs_clients and all(client.is_done for client in self.clients)
+        """Stop the node if the server itself and all others are done. Returns whether they are."""
+        is_unused = self._is_server_done and self._are_clients_done()
         if is_unused:
             self.resign()
         return is_unused
@@ -100,19 +129,22 @@ class ClientChannel(Channel):
         super().__init__()
         self._owner = owner
         self._follower: Follower | None = None
-        self._code = owner.code
+        self._started_at = 0.0  # by its `CodeStamp`
+        self.pid = 0
         self.is_done = False  # it has said goodbye
 
     def announce_leave(self) -> None:
         """Tell the client that the node stops, and whether another one has newer code."""
         successor = self._owner.successor
-        self.send(frame("leaving", successor is not None and successor.replaces(self._code)))
+        is_outdated = successor is not None and self._started_at < successor.taken_at
+        self.send(frame("leaving", is_outdated))
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
         if not is_trusted(transport.get_extra_info("socket")):
             transport.abort()
             return
+        self.pid = peer_of(transport.get_extra_info("socket"))[0]
         transport.write(self._owner.greeting)
         self._owner.clients.add(self)
         self._owner.report()
@@ -126,10 +158,10 @@ class ClientChannel(Channel):
 
     def on_hello(self, files: dict[str, str], taken_at: float) -> None:
         owner, code = self._owner, CodeStamp(files, taken_at)
-        self._code = code
+        self._started_at = taken_at
         if owner.is_leaving:
             self.announce_leave()
-        elif code.replaces(owner.code):
+        elif owner.is_newer(code):
             owner.successor = code
             owner.leave()  # before this client's first call, which must not meet the old code
             owner.hand_over()
@@ -145,10 +177,8 @@ class ClientChannel(Channel):
         self._follower.sync(number)
 
     def on_goodbye(self) -> None:
-        """The last worker stays until the node has stopped, since its container may end with it."""
         self.is_done = True
-        if not self._owner.resign_if_unused():
-            self.transport.close()
+        self._owner.release(self)
 
     def on_resign(self) -> None:
         self._owner.resign()

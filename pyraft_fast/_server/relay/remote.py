@@ -24,6 +24,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.loop import soon, value_of
 from pyraft_fast._limits import CALLS_MAX
+from pyraft_fast._server.process.engine import NOT_RUNNING
 from pyraft_fast._server.relay.links import Link, OwnerLink
 from pyraft_fast._server.relay.mirror import Mirror
 from pyraft_fast.errors import TryAgain, Unavailable
@@ -33,7 +34,6 @@ from pyraft_fast.machines._machines import Machines
 SYNC_SECONDS: Final = 60.0
 FAREWELL_SECONDS_MAX: Final = 0.5
 POLL_SECONDS: Final = 0.01
-NOT_RUNNING: Final = "the node is not running; the command was not executed"
 
 
 class RemoteNode:
@@ -48,6 +48,7 @@ class RemoteNode:
     ) -> None:  # fmt: skip
         self.status: dict[str, Any] = {}  # as the owner last reported it
         self.has_status = threading.Event()
+        self.is_established = False  # this server's node is past its first start
         self.mirror = Mirror(machines, store)
         self.lines = WorkerLines(connect)
         self._store = store
@@ -176,8 +177,11 @@ class RemoteNode:
     def report(self, status: dict[str, Any]) -> None:
         """Take the owner's status."""
         self.status = status
+        if status.get("is_established"):
+            self.is_established = True
+        if "level" in status:
+            self._store.level = status["level"]  # decides how calls to machines are named
         self.has_status.set()
-        self._store.level = status["level"]  # decides how calls to machines are named
 
     async def _keep(self, link: Link, on_ready: Callable[[], None] | None) -> None:
         while isinstance(error := await value_of(link.catch_up()), BaseException):

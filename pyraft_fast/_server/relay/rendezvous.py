@@ -13,7 +13,7 @@ import socket
 import struct
 from typing import Any, Final
 
-from pyraft_fast._platform import peer_of, short_path
+from pyraft_fast._platform import is_running, peer_of, short_path
 from pyraft_fast._server.process.startup import CLIENT_BACKLOG
 from pyraft_fast._server.relay.channel import frame
 from pyraft_fast._server.relay.family import shares_namespace
@@ -24,6 +24,10 @@ from pyraft_fast.errors import StartError
 GREETING: Final = struct.Struct("!8sI")  # from the owner: the protocol, and `family.server_pid`
 PROTOCOL: Final = b"relay 3\n"
 GREETING_SECONDS: Final = 1.0
+
+
+class Orphaned(StartError):
+    """The owner's server has ended. If the owner is a dedicated process, it is about to end too."""
 
 
 def listen(folder: str, name: str) -> socket.socket:
@@ -71,7 +75,7 @@ def connect(
     """Connect to the owner. Returns None unless it is another process of this server.
 
     Raises TimeoutError if the owner is too busy to say, and StartError if it is another user, is
-    in another container, or speaks another protocol.
+    in another container, has outlived its server, or speaks another protocol.
     """
     with contextlib.ExitStack() as undo:
         connection = undo.enter_context(socket.socket(socket.AF_UNIX))
@@ -102,6 +106,12 @@ def connect(
             raise StartError(
                 f"node {nid} runs in a worker with an incompatible release of pyraft-fast; "
                 "reload all workers, and stop the old ones first"
+            )
+        is_other_server = not is_our_server and len(greeting) == GREETING.size
+        if is_other_server and not is_running(GREETING.unpack(greeting)[1]):
+            raise Orphaned(
+                f"folder {folder} is in use by node {nid} in process {pid}, whose server has "
+                f"ended; {ELSEWHERE}"
             )
         if not is_our_server or pid == os.getpid():
             return None

@@ -6,8 +6,8 @@ the owner to end, and then races the other clients for the folder's lock.
 When a client has newer code, as after a reload, the owner's second thread stops the node and makes
 the process a client. An old worker may live on for long, for example while it serves a stream.
 
-With `dedicated`, the process that wins the lock forks the owner instead, and remains a client. That
-owner stops when its last client has gone, or has newer code.
+With `dedicated`, the process that wins the lock starts a new interpreter as the owner, and remains
+a client. If that cannot import the node, the process runs the node itself.
 
 A forked child of a process that had started the node is a client from its first call on. It never
 takes over, since it has inherited the node in whatever state the fork found it.
@@ -20,39 +20,50 @@ import contextlib
 import inspect
 import os
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._calling.program import ProgramSender
-from pyraft_fast._ipc.loop import LoopThread, soon
+from pyraft_fast._ipc.loop import LoopThread
 from pyraft_fast._ipc.os_threads import has_greenlets, wait_for_thread
-from pyraft_fast._platform import peer_of
+from pyraft_fast._platform import is_running, peer_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine, RemoteEngine
 from pyraft_fast._server.process.service import WorkerPort
 from pyraft_fast._server.relay import family, rendezvous
 from pyraft_fast._server.relay.channel import Channel, frame
-from pyraft_fast._server.relay.code_stamp import stamp_code
-from pyraft_fast._server.relay.dedicated import Launch
+from pyraft_fast._server.relay.code_stamp import CodeStamp, stamp_code
+from pyraft_fast._server.relay.dedicated import Launch, Request
 from pyraft_fast._server.relay.journal import Journal
 from pyraft_fast._server.relay.links import LocalLink, OwnerLink
 from pyraft_fast._server.relay.owner import Owner
+from pyraft_fast._server.relay.program import NotImportable, Program, describe_program
 from pyraft_fast._server.relay.remote import RemoteNode
-from pyraft_fast._storage.lock import LOCK_POLL_SECONDS, LOCK_SECONDS, lock_folder
+from pyraft_fast._storage.lock import (
+    ELSEWHERE,
+    LOCK_POLL_SECONDS,
+    LOCK_SECONDS,
+    lock_folder,
+    record_holder,
+)
 from pyraft_fast._storage.names import calls_socket_name, socket_name
 from pyraft_fast.errors import ConfigError, RaftException, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 
 BUSY_SECONDS_MAX: Final = 30.0  # that a starting process waits for the owner's greeting
-GOODBYE_SECONDS_MAX: Final = 30.0  # that the last worker waits for a dedicated node to stop
+GOODBYE_SECONDS_MAX: Final = 30.0  # that a process waits for a dedicated node to hang up
 PAUSE_SECONDS: Final = 0.1  # before a takeover: the whole server may be about to stop
 OUTDATED_SECONDS: Final = 3.0  # that processes with old code leave the lock to those with new code
 STARTS_MAX: Final = 3  # in a takeover; the last owner's ports may still be closing
+IN_USE_ADVICE: Final = (
+    f"{ELSEWHERE}. To call it from another program, use pyraft_fast.client.Client"
+)
 
 
 class SharingHost(Host, Protocol):
@@ -64,31 +75,51 @@ class SharingHost(Host, Protocol):
     @property
     def machines(self) -> Machines: ...
 
+    @property
+    def shutdown_flag(self) -> bool: ...
+
+    @property
+    def exit_status(self) -> int: ...
+
     def shutdown(self) -> None:
         """Begin to stop the node in this process."""
 
-    def join(self) -> bool:
+    def join(self, timeout: float | None = None) -> bool:
         """Wait until it has stopped."""
+
+
+class Assignment(NamedTuple):
+    """What a dedicated process gives its node. See `Owner` for the last three."""
+
+    lock_fd: int
+    on_listening: Callable[[], None]  # called once clients can find the owner
+    is_takeover: bool
+    is_newer: Callable[[CodeStamp], bool]
+    hand_over: Callable[[], object]
 
 
 class SharedNode:
     """One run of a shared node, from `enter` to `close`.
 
     `serve` starts the node itself. `stop_serving` stops it, and calls its argument as soon as the
-    node's own tasks and services have ended. `serve_forked` is `serve` for a new process, and
-    calls its argument first.
+    node's own tasks and services have ended. `assignment` is given in a dedicated process.
     """
 
     def __init__(
-        self, node: SharingHost, sender: ProgramSender, serve: Callable[[], None],
-        stop_serving: Callable[[Callable[[], None]], None], has_started: threading.Event,
-        serve_forked: Callable[[Callable[[], None]], None],
-    ) -> None:  # fmt: skip
+        self,
+        node: SharingHost,
+        sender: ProgramSender,
+        serve: Callable[[], None],
+        stop_serving: Callable[[Callable[[], None]], None],
+        has_started: threading.Event,
+        assignment: Assignment | None,
+    ) -> None:
         self._node = node
         self._engine = node.engine
         self._sender = sender
         self._serve, self._stop_serving = serve, stop_serving
-        self._serve_forked = serve_forked
+        self._assignment = assignment
+        self._program: Program | None = None  # for a dedicated process to import
         self._is_dedicated = node.engine.settings.dedicated
         self._code = stamp_code()
         self._folder = node.engine.settings.folder
@@ -128,23 +159,58 @@ class SharedNode:
 
     # Starting
 
-    def enter(self) -> bool:
+    def enter(self, modules: Sequence[str]) -> bool:
         """Become the owner, who must then start the node, or a client. Returns True for the owner.
 
-        Raises StartError if another program has the folder.
+        `modules` have made and started it. Raises StartError if another program has the folder.
         """
         if self._is_dedicated and has_greenlets():
             raise ConfigError("a dedicated node needs real threads; remove that setting, or gevent")
+        if self._assignment is not None:
+            self._lock_fd = self._assignment.lock_fd
+            self._start_loop()
+            self._own(self._assignment.is_takeover)
+            self._assignment.on_listening()
+            return True
+        if self._is_dedicated:
+            self._program = describe_program(self._node, self._engine.settings, modules)
         startup.make_folder(self._folder)
         connection = self._find_at_start()
-        self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
-        if connection is None and self._is_dedicated:
-            connection = self._launch()
+        self._start_loop()
         if connection is None:
-            self._own()
-        else:
-            self._become_client(connection)
-        return connection is None
+            connection = self._place_node(is_takeover=False)
+        if not self.is_relay_client:
+            return True
+        self._become_client(connection)
+        return False
+
+    def joins_running_server(self) -> bool:
+        """Whether this is a later worker of a server whose node is past its first start."""
+        remote = self._remote
+        if remote is None:
+            return False
+        remote.has_status.wait(rendezvous.GREETING_SECONDS)
+        return remote.is_established
+
+    def _start_loop(self) -> None:
+        self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
+
+    def _place_node(self, is_takeover: bool) -> socket.socket | None:
+        """With the lock in hand, start a dedicated process, or else become the owner.
+
+        Returns the connection to that process, if there is one. Raises StartError and ConfigError.
+        """
+        if self._program is not None:
+            try:
+                return self._launch(self._program, is_takeover)
+            except NotImportable as error:
+                self._node.log_warn(
+                    f"the node runs in a worker, because a dedicated process cannot import it: "
+                    f"{error}. Set the node up in a module, and name it or a function that makes "
+                    'it with --dedicated-from MODULE:NAME (in code: dedicated_from="MODULE:NAME")'
+                )
+        self._own(is_takeover)
+        return None
 
     def _find(self) -> socket.socket | None:
         """Connect to the owner, or lock the folder and return None.
@@ -156,7 +222,7 @@ class SharedNode:
                 raise StartError("no process has it")
             if time.monotonic() < self._defers_until:
                 raise StartError("it is moving to a worker with newer code")
-            self._lock_fd = lock_folder(self._folder, self._node.nid, 0.0)
+            self._lock_fd = lock_folder(self._folder, self._node.nid, 0.0, advice=IN_USE_ADVICE)
         except StartError:
             connection = rendezvous.connect(self._folder, self._node.nid, self._server_pid)
             if connection is None:
@@ -170,7 +236,10 @@ class SharedNode:
         while True:
             try:
                 connection = self._find()
-            except StartError:
+            except StartError as error:
+                is_stopping = self._is_dedicated and isinstance(error, rendezvous.Orphaned)
+                if is_stopping and time.monotonic() < began + BUSY_SECONDS_MAX:
+                    until = time.monotonic() + LOCK_SECONDS
                 if time.monotonic() >= until:
                     raise
             except TimeoutError:
@@ -186,7 +255,7 @@ class SharedNode:
                 until = time.monotonic() + LOCK_SECONDS
             time.sleep(LOCK_POLL_SECONDS)
 
-    def _own(self) -> None:
+    def _own(self, is_takeover: bool) -> None:
         """Serve clients. We keep the lock until they are told to look for a new owner."""
         node, engine = self._node, self._engine
         engine.lock = lambda: os.dup(self._lock_fd)
@@ -195,24 +264,36 @@ class SharedNode:
             engine.worker_port = WorkerPort(for_calls, family.is_trusted)
             listener = self._listener = rendezvous.listen(self._folder, socket_name(node.nid))
         except OSError as error:
-            if self._is_dedicated:
+            if self._assignment is not None:
                 raise StartError(f"cannot create a socket in {self._folder}: {error}") from None
             node.log_warn(
                 f"cannot create a socket in {self._folder}, so only one worker can run: {error}"
             )
             return
 
+        assignment = self._assignment
+        self._is_outdated = Future(("outdated",))
+        hand_over = partial(self._is_outdated.set, True)
+
         def serve() -> None:
             journal = Journal(engine, node.machines, node.store, asyncio.get_running_loop())
             self._owner = Owner(
-                journal, listener, self._server_pid, node.shutdown, self._code, hand_over
+                journal,
+                listener,
+                self._server_pid,
+                resign=node.shutdown,
+                is_newer=self._is_newer if assignment is None else assignment.is_newer,
+                hand_over=hand_over if assignment is None else assignment.hand_over,
+                is_takeover=is_takeover,
+                is_dedicated=assignment is not None,
             )
 
-        self._is_outdated = Future(("outdated",))
-        hand_over = node.shutdown if self._is_dedicated else partial(self._is_outdated.set, True)
         self._run(serve)
-        if not self._is_dedicated:
+        if assignment is None:
             self._start_standby(self._hand_over, self._is_outdated)
+
+    def _is_newer(self, code: CodeStamp) -> bool:
+        return code.replaces(self._code)
 
     def _start_standby(self, function: Callable[..., None], *given: object) -> None:
         name = f"pyraft-standby-{self._node.nid}"
@@ -273,36 +354,45 @@ class SharedNode:
 
     # A dedicated process
 
-    def _launch(self) -> socket.socket:
-        """Pass the lock to a new process, and connect to it. Raises StartError and ConfigError."""
-        # Our loop forks it, so that no change to the mirror is half done.
-        with contextlib.closing(self._run(Launch, self, self._lock_fd)) as launch:
-            launch.wait_started()
-            connection, nid = None, self._node.nid
-            with contextlib.suppress(TimeoutError):
-                connection = rendezvous.connect(
-                    self._folder, nid, self._server_pid, BUSY_SECONDS_MAX
-                )
-        if connection is None:
-            raise StartError(f"the new process of node {nid} does not answer")
-        os.close(self._lock_fd)
+    def _launch(self, program: Program, is_takeover: bool) -> socket.socket | None:
+        """Pass the lock to a new process, and connect to it. Returns None if we stop before that.
+
+        Raises NotImportable, StartError and ConfigError, and then still has the lock.
+        """
+        program.check_modules()
+        if self._is_newer(stamp_code()):  # it will import another release than we have
+            program = program._replace(traits={})
+        folder, nid = self._folder, self._node.nid
+        request = Request(program, self._code, sys.argv, folder, nid, self._server_pid, is_takeover)
+        try:
+            listener = self._listener = rendezvous.listen(folder, socket_name(nid))
+        except OSError as error:
+            raise StartError(f"cannot create a socket in {folder}: {error}") from None
+        with listener, contextlib.closing(Launch(request, self._lock_fd, listener)) as launch:
+            try:
+                connection = self._connect_to(launch)
+            except BaseException:
+                launch.stop()
+                record_holder(self._lock_fd)
+                raise
+        lock_fd = self._lock_fd
+        self._listener = None
         self._lock_fd = -1
+        os.close(lock_fd)
         return connection
 
-    def start_dedicated(self, lock_fd: int) -> None:
-        """See `dedicated.DedicatedNode`."""
-        self._is_child = False  # `forked` has made this process a client
-        self._engine.remote = None
-        self._lock_fd = lock_fd
-        self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
-        self._serve_forked(self._own)
-
-    def serve_workers(self) -> None:
-        """See `dedicated.DedicatedNode`."""
-        owner, thread = self._owner, self._thread
-        if owner is not None and thread is not None:  # otherwise it has stopped already
-            soon(thread.loop, owner.end_with_clients)
-        self._node.join()
+    def _connect_to(self, launch: Launch) -> socket.socket | None:
+        if not launch.wait_started(lambda: self._node.shutdown_flag):
+            self._is_ending.set()
+            if os.getpid() == self._server_pid:  # otherwise it goes on for the other workers
+                launch.stop()
+            return None
+        nid = self._node.nid
+        with contextlib.suppress(TimeoutError):
+            connection = rendezvous.connect(self._folder, nid, self._server_pid, BUSY_SECONDS_MAX)
+            if connection is not None:
+                return connection
+        raise StartError(f"the new process of node {nid} does not answer")
 
     # As a client
 
@@ -375,15 +465,22 @@ class SharedNode:
     def _take_over(self, remote: RemoteNode) -> socket.socket | None:
         """Start the node again. Returns the connection to it, if it is in a new process."""
         node = self._node
-        if self._is_dedicated:
+        if not self._is_dedicated:
+            node.log_info(f"process {os.getpid()} takes over the node")
+        elif is_running(self._server_pid):
             node.log_info(f"process {os.getpid()} starts a new process for the node")
         else:
-            node.log_info(f"process {os.getpid()} takes over the node")
-            self._own()
+            node.log_warn(f"the node has ended with its server, process {self._server_pid}")
+            node.shutdown()
+            return None
+        is_owner = False
         for left in reversed(range(STARTS_MAX)):
             try:
-                if self._is_dedicated:
-                    return self._launch()
+                if not is_owner:
+                    connection = self._place_node(is_takeover=True)
+                    if self.is_relay_client:
+                        return connection
+                    is_owner = True
                 self._serve()
                 break
             except RaftException as error:
@@ -468,6 +565,6 @@ class SharedNode:
     def _join_as_child(self) -> RemoteEngine | None:
         with self._joining:
             if self._remote is None and not self._is_ending.is_set():
-                self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
+                self._start_loop()
                 self._become_client(None).has_status.wait(rendezvous.GREETING_SECONDS)
         return self._remote

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -11,6 +13,7 @@ import pytest
 from pyraft_fast import Machine, Node, read, write
 from pyraft_fast._calling import worker_lines
 from pyraft_fast._limits import MIB
+from pyraft_fast._server.process import node_status
 from tests.e2e.cluster import WAIT_SECONDS
 from tests.unit.client.ways import second_worker
 from tests.unit.server.fake import eventually
@@ -84,6 +87,54 @@ def test_a_coroutine_may_block_on_its_own_call(worker):
         return second.get() - first.get()
 
     assert asyncio.run(block()) == 1
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_loop_that_is_never_closed_is_freed(worker):
+    async def call():
+        return await worker[Counter].up()
+
+    def is_freed():
+        gc.collect()
+        return reference() is None
+
+    loop = asyncio.new_event_loop()
+    with ThreadPoolExecutor(1) as pool:  # a thread remembers its last loop
+        pool.submit(loop.run_until_complete, call()).result()
+    reference = weakref.ref(loop)
+    del loop
+    eventually(is_freed)
+
+
+def test_only_the_serving_thread_walks_its_data_for_a_status(owner, worker, monkeypatch):
+    in_loop, statistics = set(), node_status._statistics
+
+    def noting(service):
+        in_loop.add(owner.engine.in_loop())
+        return statistics(service)
+
+    monkeypatch.setattr(node_status, "_statistics", noting)
+    monkeypatch.setattr("pyraft_fast._server.process.engine.INFO_SECONDS_MAX", WAIT_SECONDS)
+    worker.sync[Counter].up()
+    assert not owner.peers
+    index = owner.info_fields()["index"]
+    eventually(lambda: worker.index >= index)
+    assert in_loop == {True}
+
+
+def test_reports_to_workers_go_on_after_an_exception(owner, worker, monkeypatch):
+    has_failed = threading.Event()
+
+    def fail_once():
+        monkeypatch.undo()
+        has_failed.set()
+        raise RuntimeError
+
+    monkeypatch.setattr(owner.engine, "cluster_info", fail_once)
+    assert has_failed.wait(WAIT_SECONDS)
+    index = owner.index
+    worker.sync[Counter].up()
+    eventually(lambda: worker.index > index)
 
 
 def test_calls_outlive_their_loop_and_its_connection_is_closed(owner, worker):

@@ -28,6 +28,7 @@ BAD: dict[str, list[str]] = {
     "ensemble": ["a/127.0.0.1", ""],
     "expect": ["0", "33", "x"],
     "folder": [""],
+    "dedicated_from": ["shop", "shop:make()"],
     "bind": ["127.0.0.1:5010", "[::1]:5010", ","],
     "reads": ["old", "max-age"],
     "fsync": ["sometimes"],

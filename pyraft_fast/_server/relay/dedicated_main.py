@@ -1,0 +1,226 @@
+"""The process of a dedicated node: imports the program, and runs its node for the web server.
+
+During the import, `start` only takes note, so that no command meets a half-imported module. If the
+import goes on to use the node, that starts at once, as it would in a worker.
+
+The process ends with the server. It also ends when a new worker has newer code, or connects after a
+file of the program has changed. That worker then starts another one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import socket
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable
+from functools import partial
+from typing import Final, NoReturn
+
+from pyraft_fast._platform import is_running
+from pyraft_fast._server.process import forks, importing
+from pyraft_fast._server.process.engine import RemoteEngine
+from pyraft_fast._server.process.signals import on_signals
+from pyraft_fast._server.relay import family
+from pyraft_fast._server.relay.code_stamp import CodeStamp, LoadedFiles
+from pyraft_fast._server.relay.dedicated import POLL_SECONDS, Outcome, Report, Request, send_line
+from pyraft_fast._server.relay.greeter import Greeter
+from pyraft_fast._server.relay.program import NotImportable
+from pyraft_fast._server.relay.shared_node import Assignment, SharingHost
+from pyraft_fast._storage.lock import record_holder
+from pyraft_fast.errors import ConfigError
+
+IMPORT_SECONDS_MAX: Final = 60.0
+EXIT_SECONDS_MAX: Final = 3.0  # for the program's threads and `atexit` functions
+# These may be sent to all processes of the server, which decides what they mean.
+LEFT_TO_SERVER: Final = (
+    signal.SIGINT,
+    signal.SIGQUIT,
+    signal.SIGHUP,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+)
+
+
+def main() -> NoReturn:
+    """Run with the three descriptors on the command line; see `dedicated`."""
+    _set_signals()
+    launcher_fd, lock_fd, listener_fd = map(int, sys.argv[1:])
+    for fd in (launcher_fd, lock_fd, listener_fd):
+        os.set_inheritable(fd, False)
+    record_holder(lock_fd)
+    with socket.socket(fileno=launcher_fd) as launcher:
+        with launcher.makefile("rb") as lines:
+            line = lines.readline()
+        if not line.endswith(b"\n"):  # the worker has ended
+            sys.exit(1)
+        request = Request.decode(line)
+        sys.argv[:] = request.argv
+        family.join_server(request.server_pid)
+        process = DedicatedProcess(request, launcher, lock_fd, socket.socket(fileno=listener_fd))
+        # gunicorn's master may be our parent, and would stop for the status 3 or 4.
+        status = 0 if process.run() else 1
+    timer = threading.Timer(EXIT_SECONDS_MAX, os._exit, [status])
+    timer.daemon = True
+    timer.start()
+    sys.exit(status)
+
+
+def _set_signals() -> None:
+    for number in LEFT_TO_SERVER:
+        signal.signal(number, lambda *_: None)  # children would inherit SIG_IGN
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+
+class DedicatedProcess:
+    """Takes the node from the program's import to its end."""
+
+    def __init__(
+        self, request: Request, launcher: socket.socket, lock_fd: int, listener: socket.socket
+    ) -> None:
+        self._request = request
+        self._launcher = launcher
+        self._lock_fd = lock_fd
+        self._listener = listener
+        self._greeter = Greeter(listener, request.server_pid, request.is_takeover)
+        self._files = LoadedFiles()
+        self._node: SharingHost | None = None  # once the program has called its `start`
+        self._has_begun = False  # it is really starting, and owns the lock
+        self._starts: dict[SharingHost, Callable[..., None]] = {}  # those that are postponed
+        self._starting = threading.RLock()
+        self._is_replaced = threading.Event()
+        forks.watch(self)
+
+    def run(self) -> bool:
+        """Return when the node has stopped, and say whether all went well."""
+        threading.Thread(target=self._watch_server, name="pyraft-server", daemon=True).start()
+        try:
+            node = self._import_node()
+        except NotImportable as error:
+            self._give_up(Outcome.NOT_IMPORTABLE, error)
+            return False
+        _set_signals()  # the program may have installed handlers that are meant for a worker
+        with on_signals(node.shutdown):
+            try:
+                self._start(node)
+            except Exception as error:
+                is_config = isinstance(error, ConfigError)
+                self._give_up(Outcome.CONFIG_ERROR if is_config else Outcome.START_ERROR, error)
+                return False
+            send_line(self._launcher, Report(Outcome.STARTED))
+            with contextlib.suppress(OSError):
+                self._launcher.recv(1)  # it hangs up once it has connected
+            while not node.join(POLL_SECONDS):
+                if self._is_replaced.is_set():
+                    node.shutdown()
+        return node.exit_status == 0
+
+    def _give_up(self, outcome: Outcome, error: Exception) -> None:
+        self._stop_node()
+        send_line(self._launcher, Report(outcome, str(error)))
+
+    def _stop_node(self) -> None:
+        if self._has_begun and self._node is not None and not self._node.join(0):
+            self._node.shutdown()
+            self._node.join()
+
+    # Importing
+
+    def _import_node(self) -> SharingHost:
+        """Raises NotImportable."""
+        program = self._request.program
+        importing.postpone_start = self._postpone
+        try:
+            program.import_modules()
+            if self._node is None:
+                loaded = program.load_node()  # a function may start the node itself
+                if self._node is None and hasattr(loaded, "start"):
+                    loaded.start()
+        except NotImportable:
+            raise
+        except BaseException as error:
+            place = traceback.extract_tb(error.__traceback__)[-1]
+            raise NotImportable(f"{place.filename}:{place.lineno} raised {error!r}") from None
+        finally:
+            importing.postpone_start = None
+            self._files.importing_thread = None
+        node = self._node
+        if node is None:
+            request = self._request
+            raise NotImportable(
+                f"{program.node_name} is not node {request.nid} in {request.folder}"
+            )
+        if node.shutdown_flag:
+            raise NotImportable("the import stops it")
+        if not self._has_begun:
+            program.check_node(node, node.engine.settings)
+        return node
+
+    def _postpone(self, node: SharingHost, start: Callable[..., None]) -> None:
+        """Take the place of `start`. The engine asks `remote` whenever the node is used."""
+        if (node.engine.settings.folder, node.nid) == (self._request.folder, self._request.nid):
+            self._node = node
+        self._starts[node] = start
+        node.engine.remote = partial(self._start_for_use, node)
+
+    def _start_for_use(self, node: SharingHost) -> RemoteEngine | None:
+        self._start(node)
+        return node.engine.elsewhere()
+
+    def _start(self, node: SharingHost) -> None:
+        with self._starting, self._files.ignoring_reads():
+            start = self._starts.pop(node, None)
+            if start is None:
+                return
+            node.engine.remote = None
+            if node is not self._node or self._has_begun:  # the program has a second node
+                start()
+                return
+            self._has_begun = True
+            assignment = Assignment(
+                lock_fd=self._lock_fd,
+                is_takeover=self._request.is_takeover,
+                on_listening=self._greeter.close,
+                is_newer=partial(self._is_newer, node),
+                hand_over=self._is_replaced.set,
+            )
+            start(assignment)
+
+    def forked(self) -> None:
+        """A child that the import forks, as for a pool, must not hold the lock or run the node."""
+        importing.postpone_start = None
+        self._starting = threading.RLock()
+        for node in self._starts:
+            node.engine.remote = None
+        self._starts.clear()
+        if not self._has_begun:
+            forks.release([self._lock_fd, self._listener.fileno()])
+
+    # Ending
+
+    def _is_newer(self, node: SharingHost, worker: CodeStamp) -> bool:
+        if worker.replaces(self._request.code):
+            changed = "the code"
+        else:
+            changed = self._files.changed_for(worker)
+        if changed:
+            node.log_info(f"{changed} has changed, so a new process takes over the node")
+        return bool(changed)
+
+    def _watch_server(self) -> NoReturn:
+        """End this process with the server, wherever the main thread is."""
+        import_deadline = time.monotonic() + IMPORT_SECONDS_MAX
+        while is_running(self._request.server_pid):
+            if not self._has_begun and time.monotonic() > import_deadline:
+                error = NotImportable(f"the import takes over {IMPORT_SECONDS_MAX:g} s")
+                self._give_up(Outcome.NOT_IMPORTABLE, error)
+                break
+            time.sleep(POLL_SECONDS)
+        if self._has_begun:
+            self._stop_node()
+            time.sleep(EXIT_SECONDS_MAX)  # as a rule, the main thread exits before that
+        os._exit(1)

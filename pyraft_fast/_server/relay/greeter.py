@@ -1,0 +1,59 @@
+"""Answers the workers while a dedicated process imports the program, so that they can start."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from typing import Any
+
+from pyraft_fast._ipc.loop import LoopThread
+from pyraft_fast._server.clients.acceptor import ClientPort
+from pyraft_fast._server.process.startup import CLIENT_BACKLOG
+from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
+from pyraft_fast._server.relay.family import is_trusted
+from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL
+from pyraft_fast.errors import TryAgain
+
+
+class Greeter:
+    """Stands in for the `Owner`, in a thread of its own."""
+
+    def __init__(self, listener: socket.socket, server_pid: int, is_takeover: bool) -> None:
+        listener.listen(CLIENT_BACKLOG)  # clients see the pid of whoever called this last
+        self._greeting = GREETING.pack(PROTOCOL, server_pid)
+        self._greeting += frame("status", {"is_established": is_takeover})
+        self._thread = LoopThread("pyraft-greeter")
+        opening = asyncio.run_coroutine_threadsafe(self._open(listener), self._thread.loop)
+        self._port = opening.result()
+
+    async def _open(self, listener: socket.socket) -> ClientPort:
+        return ClientPort(self._thread.loop, listener, lambda: WaitingClient(self._greeting))
+
+    def close(self) -> None:
+        """Hang up, so that the workers look for the owner again."""
+        self._thread.loop.call_soon_threadsafe(self._port.close)
+        self._thread.stop()
+
+
+class WaitingClient(Channel):
+    """The connection to one worker."""
+
+    def __init__(self, greeting: bytes) -> None:
+        super().__init__()
+        self._greeting = greeting
+
+    def connection_made(self, transport: Any) -> None:
+        super().connection_made(transport)
+        if is_trusted(transport.get_extra_info("socket")):
+            transport.write(self._greeting)
+        else:
+            transport.abort()
+
+    def on_hello(self, files: dict[str, str], taken_at: float) -> None:
+        """The worker will repeat this to the owner."""
+
+    def on_catch_up(self, number: int) -> None:
+        self.send(answer_frame(number, TryAgain("its process is importing the program")))
+
+    def on_goodbye(self) -> None:
+        self.transport.close()

@@ -1,0 +1,92 @@
+"""Tells a new interpreter how to import a worker's node, and checks that it gets the same one."""
+
+from __future__ import annotations
+
+import importlib
+import importlib.util
+import pkgutil
+import sys
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from pyraft_fast._config.settings import SETTINGS, Settings
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.process.importing import MAIN_MODULES
+from pyraft_fast._server.relay.code_stamp import module_globals
+
+
+class NotImportable(Exception):
+    """A new interpreter cannot get the worker's node. The text says why."""
+
+
+class Program(NamedTuple):
+    """Where a worker's node comes from."""
+
+    modules: list[str]  # those that make and start it, in the order in which to import them
+    node_name: str  # MODULE:NAME, or "" if no module has it
+    is_named: bool  # the user has given that name
+    traits: dict[str, str]  # see `traits_of`
+
+    def check_modules(self) -> None:
+        """Raise NotImportable if the script starts the node. Importing it could repeat its work."""
+        if not self.is_named and any(name in MAIN_MODULES for name in self.modules):
+            raise NotImportable("the main script starts it")
+
+    def import_modules(self) -> None:
+        """Run the program's imports. Raises whatever they raise."""
+        for name in self.modules:
+            if name in MAIN_MODULES or name in sys.modules:
+                continue
+            if self.is_named and importlib.util.find_spec(name) is None:
+                continue  # such as gunicorn's configuration file
+            importlib.import_module(name)
+
+    def load_node(self) -> object:
+        """Fetch the object of that name, or call it if it is a function."""
+        if not self.node_name:
+            raise NotImportable("no module has it in a global variable")
+        target = pkgutil.resolve_name(self.node_name)
+        return target() if callable(target) else target
+
+    def check_node(self, node: Host, settings: Settings) -> None:
+        """Raise NotImportable if the worker has set its node up in a way that the import has not.
+
+        The imported node may have more, since the import goes on after `start`.
+        """
+        imported = traits_of(node, settings)
+        for name, value in self.traits.items():
+            if imported.get(name) != value:
+                raise NotImportable(f"the imported node differs in {name}")
+
+
+def describe_program(node: Host, settings: Settings, modules: Sequence[str]) -> Program:
+    """Call this in the worker. `modules` have made and started the node."""
+    holders = {
+        module: name
+        for module, variables in module_globals()
+        for name, value in variables.copy().items()
+        if value is node and module not in MAIN_MODULES
+    }
+    first_holder = next((f"{module}:{name}" for module, name in holders.items()), "")
+    return Program(
+        modules=[*dict.fromkeys([*modules, *holders])],
+        node_name=settings.dedicated_from or first_holder,
+        is_named=bool(settings.dedicated_from),
+        traits=traits_of(node, settings),
+    )
+
+
+def traits_of(node: Host, settings: Settings) -> dict[str, str]:
+    """The parts of a node that two processes can compare, under names that suit a message."""
+    traits = {
+        f"the setting {name}": repr(getattr(settings, name))
+        for name in SETTINGS
+        if name not in ("dedicated", "dedicated_from")
+    }
+    traits["its leader tasks"] = str(len(settings.leader_tasks))
+    traits["its services"] = str(len(settings.services))
+    for worker in node.worker_map.values():
+        traits.update((f"the handler {name}", "") for name in worker.names())
+    if node.store.data and not node.store.version:
+        traits["its initial data"] = ""
+    return traits
