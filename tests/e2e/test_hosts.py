@@ -1,95 +1,148 @@
-"""A node in a Python that is patched, embedded, optimized or frozen."""
+"""One untidy application behaves the same under every host, through all that happens to one."""
 
 from __future__ import annotations
 
+import contextlib
 import os
-import subprocess
-import sys
+import shutil
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 from pathlib import Path
+from typing import Any, NamedTuple
 
 import pytest
+import redis
 
-from tests.e2e.cluster import ROOT, WAIT_SECONDS
+from tests.e2e.cluster import alive, connect, eventually
+from tests.e2e.web_servers import NO_ANSWER, WebServer
 
-ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
-HOSTED = """
-import os, sys
-{prelude}
-from pyraft_fast import Machine, Node, write
+pytestmark = pytest.mark.long
 
-class Counter(Machine):
-    count: int = 0
-
-    @write
-    def up(self) -> int:
-        self.count += 1
-        return self.count
-
-with Node("1", "127.0.0.1:0", machines=[Counter]) as node:
-    node.sync[Counter].up()
-    node.checkpoint("copy")
-    node.checkpoint("copy")
-    print(node.until(Counter, lambda counter: counter.count).get())
-"""
+APPLICATION = Path(__file__).parent / "untidy"
+# A worker that is still booting loses its SIGTERM, and gunicorn would wait 30 s for it.
+GUNICORN = "-m gunicorn wsgi:app -w 2 -b 127.0.0.1:PORT --graceful-timeout 10"
+UVICORN = "-m uvicorn asgi:app --workers 2 --port PORT --no-access-log"
 
 
-def run_hosted(folder: Path, prelude: str, *flags: str) -> subprocess.CompletedProcess[str]:
-    (folder / "hosted.py").write_text(HOSTED.format(prelude=prelude))
-    return subprocess.run(
-        [sys.executable, *flags, "hosted.py"], cwd=folder, env=ENVIRONMENT, capture_output=True,
-        text=True, timeout=WAIT_SECONDS,
-    )  # fmt: skip
+class Host(NamedTuple):
+    command: str
+    reloads_code: bool = True
 
 
-@pytest.mark.parametrize(
-    ("prelude", "flags"),
-    [
-        ("import gevent.monkey; gevent.monkey.patch_all()", ()),
-        ("import pyraft_fast.node, gevent.monkey; gevent.monkey.patch_all()", ()),
-        ("sys.executable = '/bin/false'", ()),
-        pytest.param("", ("-OO",), marks=pytest.mark.long),
-    ],
-    ids=["gevent", "gevent after the import", "embedded", "optimized"],
-)
-def test_a_node_runs_in_other_hosts(tmp_path: Path, prelude: str, flags: tuple[str, ...]) -> None:
-    done = run_hosted(tmp_path, prelude, *flags)
-    assert (done.returncode, done.stdout, done.stderr) == (0, "1\n", "")
+HOSTS = {
+    "gunicorn": Host(GUNICORN),
+    "preload": Host(f"{GUNICORN} --preload", reloads_code=False),
+    "max-requests": Host(f"{GUNICORN} --max-requests 40"),
+    "uvicorn": Host(f"{UVICORN} --timeout-worker-healthcheck 60"),
+    "pool": Host("pool.py PORT", reloads_code=False),
+}
+CASES = [(name, "") for name in HOSTS] + [(name, "--dedicated") for name in HOSTS if name != "pool"]
 
 
-@pytest.mark.parametrize("stop", ["node.request('shutdown')", "signal.alarm(1)"])
-def test_a_node_under_gevent_stops_for_a_command_or_a_signal(tmp_path: Path, stop: str) -> None:
-    program = f"""
-import gevent.monkey, signal; gevent.monkey.patch_all()
-from pyraft_fast import Node
-node = Node("1", "127.0.0.1:0")
-signal.signal(signal.SIGALRM, lambda *_: node.shutdown())
-node.start(); node.wait_ready(); {stop}
-sys.exit(not node.join({WAIT_SECONDS / 2}))
-"""
-    done = run_hosted(tmp_path, program)
-    assert (done.returncode, done.stderr) == (0, "")
+class Customers:
+    """Order all the time, through the node and through the client. Each item is ordered once."""
+
+    def __init__(self, server: WebServer) -> None:
+        self.receipts: list[dict[str, Any]] = []
+        self.unanswered: set[str] = set()
+        self._server = server
+        self._numbers = count()
+        self._is_over = threading.Event()
+        self._pool = ThreadPoolExecutor()
+        self._threads = [self._pool.submit(self._order, way) for way in ("node", "client") * 2]
+
+    def _order(self, way: str) -> None:
+        while not self._is_over.wait(0.03):
+            item = f"{way}-{next(self._numbers)}"
+            try:
+                status, receipt = self._server.ask("GET", f"/{way}/{item}")
+            except NO_ANSWER:
+                self.unanswered.add(item)
+                continue
+            assert status == 200 and receipt.get("item") == item, receipt
+            self.receipts.append(receipt)
+
+    def wait_for(self, condition: Callable[[], object]) -> None:
+        def holds() -> object:
+            for thread in self._threads:
+                if thread.done():
+                    thread.result()
+            return condition()
+
+        eventually(holds, what=self._server.output.read_text)
+
+    def next_receipts(self, number: int = 20) -> list[dict[str, Any]]:
+        first = len(self.receipts)
+        self.wait_for(lambda: len(self.receipts) >= first + number)
+        return self.receipts[first:]
+
+    def close(self) -> None:
+        self._is_over.set()
+        self._pool.shutdown()
+        for thread in self._threads:
+            thread.result()
 
 
-def test_a_node_under_gevent_stops_when_its_program_ends(tmp_path: Path) -> None:
-    program = """
-import gevent.monkey; gevent.monkey.patch_all()
-from pyraft_fast import Node
-node = Node("1", "127.0.0.1:0")
-node.start(); node.wait_ready(); sys.exit(0)
-"""
-    done = run_hosted(tmp_path, program)
-    assert (done.returncode, done.stderr) == (0, "")
+@pytest.fixture
+def server(name: str, tmp_path: Path) -> Iterator[WebServer]:
+    shutil.copytree(APPLICATION, tmp_path, dirs_exist_ok=True)
+    server = WebServer(tmp_path, HOSTS[name].command)
+    yield server
+    server.stop(signal.SIGKILL)
 
 
-@pytest.mark.parametrize(
-    ("prelude", "said"),
-    [
-        ("sys.frozen = True", "a frozen program has none"),
-        ("sys.modules['uwsgi'] = type('uwsgi', (), {'worker_id': int})", "add --lazy-apps"),
-    ],
-    ids=["frozen", "uwsgi before its fork"],
-)
-def test_a_host_that_cannot_run_a_node_is_told_why(tmp_path: Path, prelude: str, said: str) -> None:
-    done = run_hosted(tmp_path, prelude)
-    assert done.returncode == 1 and said in done.stderr.splitlines()[-1]
-    assert [path.name for path in tmp_path.iterdir()] == ["hosted.py"]
+def page(server: WebServer, path: str) -> dict[str, Any]:
+    return eventually(lambda: server.ask("GET", path)[1], ignoring=NO_ANSWER)
+
+
+def take_snapshot(server: WebServer) -> None:
+    with connect(server.node_port) as operator:  # a recycled worker may take the node with it
+        eventually(operator.save, ignoring=(redis.RedisError,))
+
+
+@pytest.mark.parametrize(("name", "flag"), CASES)
+def test_every_acknowledged_order_is_stored_once(server: WebServer, name: str, flag: str) -> None:
+    flags = f"--aclfile users.acl {flag}"
+    server.start(flags)
+    with contextlib.closing(Customers(server)) as customers:
+        customers.next_receipts()
+        first_owner = server.owner()
+        take_snapshot(server)
+        workers = {receipt["worker"] for receipt in customers.next_receipts(100)}
+        if flag:
+            assert server.owner() == first_owner
+            assert first_owner not in {server.process.pid, *workers}
+
+        (server.folder / "settings.json").write_text('{"fee": 50}')
+        server.process.send_signal(signal.SIGHUP)
+        customers.wait_for(lambda: not any(map(alive, workers)))
+        fee = 50 if HOSTS[name].reloads_code else 100
+        customers.wait_for(lambda: customers.receipts[-1]["fee"] == fee)
+        worker = customers.next_receipts()[-1]["worker"]
+
+        owner = server.owner()
+        with contextlib.suppress(ProcessLookupError):  # it has just been recycled
+            os.kill(worker if owner == server.process.pid else owner, signal.SIGKILL)
+        customers.next_receipts()
+
+    owner = server.owner()
+    server.stop(signal.SIGTERM)
+    assert server.process.returncode == 0
+    eventually(lambda: not alive(owner))
+    server.start(flags)
+    for way in ("node", "client"):
+        assert page(server, f"/{way}/rare-{way}") == {"sold_out": f"rare-{way}"}
+        customers.receipts.append(page(server, f"/{way}/last-{way}"))
+    eventually(lambda: not page(server, "/books")["unsent"], poll_seconds=0.5)
+
+    stored = page(server, "/books")["orders"]
+    assert len(set(stored.values())) == len(stored)
+    for receipt in customers.receipts:
+        assert stored.pop(receipt["id"]) == receipt["item"]
+    assert set(stored.values()) <= customers.unanswered
+    eventually(lambda: "sold last-client" in (server.folder / "shop.log").read_text())
+    assert "sales" in (server.folder / "metrics.log").read_text()
+    assert "cannot import it" not in server.output.read_text()

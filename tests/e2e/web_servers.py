@@ -62,6 +62,8 @@ class WebServer:
         with contextlib.closing(connection):
             connection.request(method, path, data, headers)
             response = connection.getresponse()
+            if "Content-Type" not in response.headers and response.version == 10:
+                raise http.client.IncompleteRead(b"")  # wsgiref was killed between two headers
             text, is_json = response.read().decode(), "json" in response.headers["Content-Type"]
             return response.status, json.loads(text) if is_json and text else text.strip()
 
