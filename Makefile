@@ -13,7 +13,7 @@ BIN = $(VENV)/bin
 # _limits.py.
 PACKAGES = _commands _commands/* _consensus _consensus/* _ipc _native _raft _rdb _server _server/* _storage machines/* machines/*/*
 COMPILED = pyraft_fast/_limits.py $(wildcard $(PACKAGES:%=pyraft_fast/%/*.py) $(PACKAGES:%=pyraft_fast/%/*.pxd))
-SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*) $(COMPILED)
+SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*.*) $(COMPILED)
 
 .PHONY: run wheel wheels release test test-long test-libraries test-lowest test-posix sanitize coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
 

@@ -30,3 +30,22 @@ jobs:
           sudo apt-get update && sudo apt-get install -y clang default-jdk-headless libcurator-recipes-java
           libzookeeper-java musl-tools redis-server redis-tools
       - run: make test-long PYTHON=python VARIANTS="${{ matrix.variants }}"
+
+  other-checks:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [sanitize, test-libraries, soak]
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.12"
+      - run: sudo apt-get update && sudo apt-get install -y redis-server redis-tools
+      - if: matrix.target == 'test-libraries' # it installs Valkey from conda-forge
+        uses: mamba-org/setup-micromamba@v2
+      - if: matrix.target == 'soak' # other seeds every night
+        run: echo "ARGS=--first $((GITHUB_RUN_NUMBER * 5000))" >> "$GITHUB_ENV"
+      - run: make ${{ matrix.target }} PYTHON=python

@@ -1,7 +1,6 @@
 """Builds the sdist and the wheel from a copy of the tree, checks their contents, and runs them.
 
-Nothing is compiled here. setup.py caches the build of the test environment, keyed by all its
-sources. If a package lacked one of them, the cache would miss, and the build would say so.
+The object files come from the cache of the test environment.
 """
 
 from __future__ import annotations

@@ -1,0 +1,1 @@
+"""How the extensions are built. setup.py says which ones there are."""

@@ -1,0 +1,119 @@
+"""Translates Cython and Python sources to C."""
+
+import gc
+import hashlib
+import multiprocessing
+from pathlib import Path
+from typing import Any
+
+from Cython.Build import cythonize
+from mypyc.build import mypycify
+from setuptools import Extension
+
+from . import options
+
+FOLDERS = sorted({str(path.parent) for path in Path("ext").glob("*/*.*") if path.suffix != ".py"})
+# Cython's own helper functions are compiled once, into this module, instead of into every module.
+CYTHON_HELPERS = "pyraft_fast._native._cython"
+# A module that has public functions overrides `binding` and `always_allow_keywords` in its first
+# line. The others get plain built-in functions, which are quicker to compile and to call.
+DIRECTIVES = {
+    "language_level": 3,
+    "linetrace": options.TRACE,
+    "binding": False,
+    "always_allow_keywords": False,
+    "autotestdict": False,
+    "emit_code_comments": options.TRACE,
+}
+NATIVE_DIRECTIVES = {
+    **DIRECTIVES,
+    "boundscheck": options.TRACE,
+    "wraparound": False,
+    "embedsignature": True,  # for stubtest
+    "embedsignature.format": "clinic",
+}
+TYPED_DIRECTIVES = {
+    **DIRECTIVES,
+    "annotation_typing": False,
+    "auto_pickle": False,
+    "nonecheck": True,
+}
+# By default, Cython asks for its helpers to be inlined at every use, and adds code to each call
+# that takes bound methods apart. Together that is a sixth of the compile time.
+LESS_INLINE_CODE = ["-DCYTHON_INLINE=", "-DCYTHON_UNPACK_METHODS=0"]
+SANITIZERS = ["-fsanitize=address,undefined", "-fno-omit-frame-pointer", "-Og", "-g1"]
+OWN_UBSAN = ["-static-libubsan", "-Wl,--exclude-libs,ALL"]  # a shared one ignores its `log_path`
+
+
+def translate(native: list[Path], typed: list[Path], handlers: list[str]) -> list[Extension]:
+    """The extensions for the three kinds of sources in setup.py."""
+    options.report("translating Python and Cython to C")
+    # From Python 3.14 on, the processes that Cython starts would otherwise run setup.py anew.
+    multiprocessing.set_start_method("fork", force=True)
+    gc.set_threshold(200_000)  # Cython builds large trees, and keeps them to the end
+    helpers = _extension(CYTHON_HELPERS, [])
+    return [
+        *_with_cython([_native(path) for path in native], NATIVE_DIRECTIVES),
+        *_with_cython([*map(_typed, typed), helpers], TYPED_DIRECTIVES),
+        *_with_mypyc(handlers),
+    ]
+
+
+def _extension(name: str, sources: list[str]) -> Extension:
+    return Extension(
+        name,
+        sources,
+        include_dirs=FOLDERS,
+        extra_compile_args=options.compiler_flags(),
+        define_macros=[("CYTHON_TRACE", "1")] if options.TRACE else [],
+    )
+
+
+def _native(path: Path) -> Extension:
+    extension = _extension(f"pyraft_fast._native.{path.stem}", [str(path)])
+    if options.SANITIZE:
+        extension.extra_compile_args += SANITIZERS
+        extension.extra_link_args += [*SANITIZERS, *OWN_UBSAN]
+    return extension
+
+
+def _typed(path: Path) -> Extension:
+    extension = _extension(".".join(path.with_suffix("").parts), [str(path)])
+    extension.extra_compile_args += [*LESS_INLINE_CODE, *options.python_code_flags()]
+    return extension
+
+
+def _with_cython(extensions: list[Extension], directives: dict[str, Any]) -> list[Extension]:
+    # Cython does not notice that directives have changed, so each set has a folder of its own.
+    folder = hashlib.sha256(repr(sorted(directives.items())).encode()).hexdigest()[:8]
+    extensions = cythonize(
+        extensions,
+        compiler_directives=directives,
+        include_path=[".", *FOLDERS],
+        build_dir=f"build/cython/{folder}",
+        shared_utility_qualified_name=CYTHON_HELPERS,
+        shared_utility_features_disabled=["MemoryView"],
+        nthreads=options.JOBS,
+        quiet=True,
+    )
+    for extension in extensions:
+        # Set only now, or Cython would list them in the C file, and a new one would miss the cache.
+        extension.depends = options.HEADERS
+    return extensions
+
+
+def _with_mypyc(sources: list[str]) -> list[Extension]:
+    extensions = mypycify(
+        ["--config-file=ext/mypyc.ini", *sources],
+        opt_level=options.LEVEL,
+        group_name="pyraft_fast._native._handlers",
+        multi_file=True,  # half the time of one large file, and they are compiled in parallel
+    )
+    for extension in extensions:
+        extension.extra_compile_args = [
+            *extension.extra_compile_args,
+            *options.compiler_flags(),
+            *options.python_code_flags(),
+        ]
+        extension.include_dirs.append(options.MYPYC_HEADERS)
+    return extensions
