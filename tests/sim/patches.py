@@ -31,7 +31,7 @@ from pyraft_fast._server.shard import shard
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots import snapshot as serving_snapshot
 from pyraft_fast._server.stage import stage
-from pyraft_fast._server.writes import propose
+from pyraft_fast._server.writes import flow, propose
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
 from pyraft_fast.errors import ClusterDown
@@ -109,7 +109,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
         (_wire, "READ_BYTES", shape.read_bytes),
         (reader, "READ_AHEAD_BYTES", shape.read_ahead),
         (pipe, "READ_BYTES", shape.read_bytes),
-        (propose, "PENDING_BATCHES_MAX", shape.pending_batches),
+        (flow, "PENDING_BATCHES_MAX", shape.pending_batches),
         (bounds, "window_bytes_min", shape.window_bytes),
         *(
             ()

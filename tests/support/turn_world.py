@@ -216,7 +216,11 @@ class World:
         )
         self.proposer = Proposer(loop, self.dirty, lambda: self.front.resume(), self.noted("arm"))
         self.proposer.new_session(START, self)
-        self.proposer.batches_max, self.proposer.unsent_max, self.proposer.bytes_max = 2, 3, 400
+        self.proposer.flow.sent_max, self.proposer.flow.unsent_max, self.proposer.flow.bytes_max = (
+            2,
+            3,
+            400,
+        )
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={}, find=self.find, logged={}, noted={}, version=0, find_logged=self.find_logged,
@@ -502,7 +506,12 @@ class World:
             "stats": (stats.commands, stats.bytes_in, stats.bytes_out),
             "postponed": len(self.front.reader.postponed),
             "starved": len(self.front.held),
-            "proposer": (proposer.serial, proposer.full, proposer.pending_batches, len(self.due)),
+            "proposer": (
+                proposer.serial,
+                proposer.flow.is_full,
+                proposer.pending_batches,
+                len(self.due),
+            ),
             "open": (proposer.open.born, len(proposer.open.commands), len(proposer.open.ops)),
             "applier": (applier.index, applier.position, applier.commands, applier.log_bytes),
             "group": (self.rounds.open.count, len(self.rounds.open.origins)),

@@ -138,7 +138,9 @@ class CallQueue:
         proposer = self.reader.proposer
         if self.reader.gate.closed is not None or proposer.is_stuck():
             return False
-        return proposer.full or self._window.is_full(self._writes_answered, self._writes_waiting)
+        return proposer.flow.is_full or self._window.is_full(
+            self._writes_answered, self._writes_waiting
+        )
 
     def _add_to_backlog(self, call: Call) -> None:
         if len(self.backlog) >= CALLS_MAX or self._backlog_bytes >= bounds.input_bytes_max:
@@ -234,7 +236,7 @@ class CallQueue:
             call.finish(None)
         elif not (row.write or row.read):
             call.finish(handed_out(self.reader.run_alone(call, row, words)))
-        elif self.count >= CALLS_MAX or (row.write and self.reader.proposer.full):
+        elif self.count >= CALLS_MAX or (row.write and self.reader.proposer.flow.is_full):
             call.finish(too_many_calls())
         else:
             added_bytes = self.reader.proposer.added_bytes

@@ -181,7 +181,7 @@ class Connection(Origin):
         transport = self.transport
         if transport is None or self.closing:
             return
-        full = self.front.proposer.full
+        full = self.front.proposer.flow.is_full
         if full:
             self.front.held[self] = None
         want = not (

@@ -182,7 +182,7 @@ class Dispatcher:
                 return
             if taken < len(commands):
                 self.input.held = commands[taken:]
-            if client.blocked or self.input.is_held or self._front.proposer.full:
+            if client.blocked or self.input.is_held or self._front.proposer.flow.is_full:
                 return
             if self._throttled_at:
                 if not client.waiting:  # its reads ran at once; the other clients come first now
@@ -281,7 +281,9 @@ class Dispatcher:
             taken += 1
             self._window.add(row, proposer.added_bytes - added_bytes)
             self._report(row, sent)
-            is_full = len(client.out) > bounds.output_bytes_pause or (row.write and proposer.full)
+            is_full = len(client.out) > bounds.output_bytes_pause or (
+                row.write and proposer.flow.is_full
+            )
             if is_full or client.closing or client.blocked:
                 break
         front.stats.commands += taken

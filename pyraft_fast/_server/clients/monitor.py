@@ -134,7 +134,7 @@ def _histograms(connection: Connection, names: list[str]) -> Map:
 def _diagnosis(connection: Connection) -> str:
     """Summarize slow commands and commit latency for LATENCY DOCTOR."""
     front = connection.front
-    log, commits = front.slow_log, front.proposer.commits
+    log, commits = front.slow_log, front.proposer.flow.commits
     lines = []
     if log.seconds:
         at, took_ms = log.seconds[-1]

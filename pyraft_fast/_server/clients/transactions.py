@@ -157,7 +157,7 @@ class Transaction(Origin):
         if connection.waiting and not self._is_pipelined:
             return False
         verdict = self._admit_again()
-        if verdict is WAIT or (verdict is None and front.proposer.full):
+        if verdict is WAIT or (verdict is None and front.proposer.flow.is_full):
             connection.caller.is_queueing = True
             connection.hold()
             return False

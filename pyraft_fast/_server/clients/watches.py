@@ -110,7 +110,11 @@ class ClientWatches:
         incarnation = self._shard.applier.incarnation
         known = [store.watches.of(incarnation) for store in self._databases.all()]
         unused = {watch for watches in known for watch in watches} - used
-        if unused and proposer.serving and not (proposer.full or self._front.gate.unavailable()):
+        if (
+            unused
+            and proposer.serving
+            and not (proposer.flow.is_full or self._front.gate.unavailable())
+        ):
             words = [UNWATCH, list(map(list, sorted(unused)))]
             proposer.write(Call(words, SYSTEM_OFFSET, Future(words)), words, SYSTEM_OFFSET)
 

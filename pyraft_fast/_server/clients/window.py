@@ -54,6 +54,6 @@ class Window:
         count = answered - self._answered
         left_bytes = self._flight_bytes * waiting // (waiting + count) if waiting else 0
         now_ns = self._steady_ns()
-        decay = exp((self._updated_ns - now_ns) / 1e9 / self._proposer.period_seconds())
+        decay = exp((self._updated_ns - now_ns) / 1e9 / self._proposer.flow.period_seconds())
         self._credit_bytes = int((self._credit_bytes + self._flight_bytes - left_bytes) * decay)
         self._flight_bytes, self._answered, self._updated_ns = left_bytes, answered, now_ns

@@ -67,7 +67,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
             for store in host.store.databases.selectable()
             if store.data or not store.number
         },
-        commits=shard.proposer.commits,
+        commits=shard.proposer.flow.commits,
         rounds=shard.read_queue.round_times,
         written_total=shard.applier.commands_total,
         snapshot_bytes=writer.last_bytes,

@@ -97,7 +97,7 @@ class Readiness:
             return "the node has no vote yet"
         if "voter" in roles and self._holds_vote:
             return "the node has just started, and votes only after an election timeout"
-        return "too many writes are queued" if self._proposer.full else ""
+        return "too many writes are queued" if self._proposer.flow.is_full else ""
 
     @property
     def is_consensus_stuck(self) -> bool:

@@ -143,7 +143,7 @@ class Shard:
         )  # fmt: skip
         self.takeover = Takeover(
             host, self.proposer, link, self.roles, self.availability, self.events,
-            self.stage.extend_pause, self.reader.catch_up,
+            self.stage.handoff.extend_pause, self.reader.catch_up,
         )  # fmt: skip
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
@@ -215,7 +215,7 @@ class Shard:
         self.rows.failures.clear()
         self.stage.times.clear()
         self.proposer.refused.reset()
-        self.proposer.commits.reset()
+        self.proposer.flow.commits.reset()
         self.events.callbacks.failures = 0
 
     # Messages from consensus

@@ -17,7 +17,7 @@ cdef Py_ssize_t _bytes_in(list calls) except -1
 
 
 cdef class Stage:
-    cdef public object failure, soon, times, _flight, _may_compute, _log_time_ms
+    cdef public object failure, handoff, soon, times, _flight, _may_compute, _log_time_ms
     cdef CallSupervisor _supervisor
     cdef object _state, _rollout, _monotonic, _drain_soon
     cdef public bint is_busy
@@ -28,7 +28,6 @@ cdef class Stage:
     cdef object _ended_timer_round
     cdef list _outgoing
     cdef bint _leads, _is_resting
-    cdef double _paused_until
 
     cpdef long long _ahead(self, Staged staged) except? -1
     cdef bint _is_spent(self, Staged staged) except -1
@@ -38,10 +37,8 @@ cdef class Stage:
     cdef bint _is_known(self, Staged staged) except -1
     cdef bint _is_change_set(self, Staged staged, list commands, dict calls) except -1
     cdef bint _may_share(self, Staged staged) except -1
-    @cython.locals(progress=Progress)
     cdef _join(self, Staged opened, Staged staged, dict calls)
     cdef bint _may_stay_open(self, Staged staged, Progress progress) except -1
-    @cython.locals(staged=Staged)
     cdef _close_open(self)
     @cython.locals(sent=Staged)
     cdef NumberedWrite _first_attempt(self, Staged staged, once)
@@ -54,14 +51,15 @@ cdef class Stage:
     @cython.locals(calls=dict)
     cdef bint _start(self, Staged staged) except -1
     @cython.locals(sent=Staged)
-    cdef _compute(self, Staged staged, Progress progress)
-    cdef _finish(self, Staged staged, Progress progress)
+    cdef _compute(self, Staged staged)
+    cdef _finish(self, Staged staged)
     @cython.locals(
         place=Py_ssize_t, until=double, term=cython.ulonglong, times=Times, stopwatch=Stopwatch,
         began_ns=cython.longlong, took_ns=cython.longlong
     )
     cdef _run_calls(self, Staged staged, Progress progress)
     cdef _seal(self, Staged staged, header, wait_ms)
-    cdef _propose(self, Staged staged)
+    @cython.locals(staged=Staged)
+    cdef str _last_phase(self)
     cdef _submit(self, batch)
     cdef _pass_on(self, list batches)

@@ -10,14 +10,7 @@ runs its calls again.
 Batches that consist of calls share an entry. The newest entry stays *open* while more of them are
 queued, whichever nodes they come from. It never waits for any.
 
-While a program is rolled out, code that knows the added fields runs a write (`upgrades.rollout`):
-
-- A leader that has added fields runs the calls of older nodes.
-- If a call on an older leader meets such fields, the leader *delegates* the batch to a newer node.
-- If the leader lacks a command, or differs in another way, it *returns* the batch to its own node.
-
-A batch is delegated or returned through the log, so that its node has all earlier changes. The
-leader pauses until the result arrives.
+While a program is rolled out, another node may have to compute a batch; see `handoff`.
 
 Slow calls are computed in several time slices, and the node serves its clients in between. A slow
 timer also ends the round of timers: the others get no result, and are called again behind whatever
@@ -39,7 +32,6 @@ from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, unpinned
 from pyraft_fast._commands.state.computed import (
     PART,
-    Delegation,
     ResultHeader,
     count_parts,
     system_command,
@@ -60,7 +52,21 @@ from pyraft_fast._server.dispatch.command_stats import Times
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.stage.call_supervisor import CallSupervisor
-from pyraft_fast._server.stage.staged import Key, Progress, Staged
+from pyraft_fast._server.stage.handoff import Handoff
+from pyraft_fast._server.stage.staged import (
+    COMPUTING,
+    EARLY,
+    EMPTY_ENTRY,
+    ENDED,
+    HANDED_OFF,
+    IN_PARTS,
+    NO_PROGRESS,
+    OPEN,
+    PROPOSED,
+    Key,
+    Progress,
+    Staged,
+)
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._server.writes.calls import Calls
@@ -78,12 +84,10 @@ IN_FLIGHT_BYTES_MAX: Final = 8 * MIB  # no batch starts behind more changes
 ITEM_BYTES: Final = 256  # that a changed item takes while it is in flight, besides its value
 PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
 ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
-RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
 OPEN_CALLS_MAX: Final = 64  # an entry with so many takes no further batch
 OPEN_BYTES_MAX: Final = 256 * KIB  # nor does one whose calls and results are so long
 MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
 KEEP_NUMBER: Final = (Wait, *SURELY_NOT)  # answers after which RAFT.ONCE may run a write again
-EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
 
 
 def _bytes_in(calls: list[Any]) -> int:
@@ -100,13 +104,14 @@ def _bytes_in(calls: list[Any]) -> int:
 class Stage:
     """Computes batches in order, and proposes them. Loop thread only.
 
-        queued ─► computing (`progress`) ◄─► open ─► proposed (`entry`) ─► applied, and forgotten
-           ▲               └─► left to another node ─┐  │
-           └─────────────────── skipped ◄────────────┴──┘
+        queued ─► computing ◄─► open ─► (early) ─► proposed, or in parts ─► ended
+           └──────────┴─► handed off ────────────────────────────────────────┘
+
+    Each batch has one of these phases, which `staged` explains.
 
     - All but the queued batches are in `_flight`, in the order of their entries. Each was computed
       from the state that the one before it leaves, so if one is skipped, all start over.
-    - Only the last one can be computing, be returned, or have parts to send. It is then a barrier.
+    - Only the last one can be computing, early, in parts or handed off. It is then a barrier.
     - Only the last one can be open. It is sealed before another one starts, or `run` returns.
     - A change of leader empties the stage. The batches' own nodes send them again.
     """
@@ -139,7 +144,7 @@ class Stage:
         self._outgoing: list[Any] | None = None  # the entries of this turn, while it lasts
         self._serials = count()
         self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
-        self._paused_until = 0.0
+        self.handoff = Handoff(host.nid, loop, applier, self._proposer, self._give_up)
         self._is_resting = False  # after slow calls
         self._ended_timer_round = -1  # the last one that a slow timer has ended
         self._results.on_skipped = self._skipped
@@ -191,13 +196,9 @@ class Stage:
         self._resumed_term = 0
         for staged in self._flight:
             staged.parts_sent = 0
-            if not staged.parts:
-                self._propose(staged)
+            if staged.phase in (PROPOSED, HANDED_OFF):
+                self._submit(staged.entry)
         self.soon()
-
-    def extend_pause(self) -> None:
-        """The node of a returned batch is still at work."""
-        self._paused_until = self._loop.time() + RETURNED_SECONDS
 
     # Entries come back
 
@@ -217,13 +218,13 @@ class Stage:
         """Forget the entries that are applied, and start over if the rest cannot be."""
         flight = self._flight
         while flight and self._is_spent(flight[0]):
-            header = flight.popleft().header
-            if header is not None:
-                self._results.own_errors.pop(header.id, None)
+            staged = flight.popleft()
+            staged.enter(ENDED)
+            if staged.header is not None:
+                self._results.own_errors.pop(staged.header.id, None)
         for staged in flight:
-            computed = staged.progress or staged.header
-            if computed is not None and computed.term:
-                if computed.base != self._results.state_id:
+            if staged.base is not None:
+                if staged.base != self._results.state_id:
                     self._start_over()
                 return
 
@@ -231,7 +232,7 @@ class Stage:
         """An entry has had no effect."""
         key = head.incarnation, head.start, head.batch
         if header is not None and header.is_returned:
-            batch = self._left_to_this_node(key, header)
+            batch = self.handoff.receive(key, header, self._leads)
             if batch is not None and head.term == self._applier.term and not self._leads:
                 self._drop_flight()
                 self._enqueue(Staged(batch))
@@ -243,26 +244,11 @@ class Stage:
                 continue
             if ours is None and self._follows_in_order(staged):
                 return
-            if is_ours or ours is None or ours.is_returned:
+            if is_ours or ours is None or staged.phase == HANDED_OFF:
                 if ours is not None and ours.has_expired(head.time_ms):
                     staged.note_expiry(head.time_ms)
                 self._start_over(staged.session if self._ahead(staged) > 1 else None)
                 return
-
-    def _left_to_this_node(self, key: Key, header: ResultHeader) -> Uncomputed | None:
-        """The batch that the leader has returned or delegated, if this node has to compute it."""
-        own_session = self._applier.incarnation, self._proposer.start
-        if header.results:
-            delegation = Delegation._make(unpackb(header.results))
-            if (delegation.incarnation, delegation.start) == own_session:
-                self._proposer.returned(delegation.batch)  # it then gathers larger batches
-            nid, *batch = delegation
-            return Uncomputed(*batch) if nid == self._host.nid else None  # type: ignore[arg-type]
-        incarnation, start, number = key
-        if (incarnation, start) != own_session or self._leads:
-            return None
-        pending = self._proposer.returned(number)
-        return None if pending is None else Uncomputed(incarnation, start, number, *pending)
 
     def _follows_in_order(self, staged: Staged) -> bool:
         """Whether the batches that its session needs first are in flight before it.
@@ -298,7 +284,8 @@ class Stage:
         self.soon()
 
     def _drop_flight(self) -> None:
-        self._flight.clear()
+        while self._flight:
+            self._flight.pop().enter(ENDED)
         self._results.own_errors.clear()
 
     # Computing
@@ -319,9 +306,9 @@ class Stage:
     def _run(self) -> None:
         self._retire()
         flight, until = self._flight, self._monotonic() + SLICE_SECONDS
-        if flight and flight[-1].progress is not None:
-            self._compute(flight[-1], flight[-1].progress)
-        elif flight and flight[-1].parts:
+        if self._last_phase() == COMPUTING:
+            self._compute(flight[-1])
+        elif self._last_phase() == IN_PARTS:
             self._send_part(flight[-1])
         while self._queue and self._has_room():
             staged = next(iter(self._queue.values()))
@@ -335,6 +322,13 @@ class Stage:
                 break
         self._close_open()
         self.is_busy = bool(self._queue or flight)
+
+    def _last_phase(self) -> str:
+        """The phase of the newest batch in flight."""
+        if not self._flight:
+            return ENDED
+        staged = self._flight[-1]
+        return staged.phase
 
     def _is_known(self, staged: Staged) -> bool:
         """Whether a batch is in flight or applied already. Its node may send it again."""
@@ -381,7 +375,8 @@ class Stage:
         if staged.changes_meaning and self._flight:
             return False
         staged.is_change_set = self._is_change_set(staged, commands, calls)
-        staged.is_barrier |= staged.changes_meaning or staged.has_watched_call
+        if staged.changes_meaning or staged.has_watched_call:
+            staged.is_barrier = True
         is_own = batch.incarnation == self._applier.incarnation
         may_run = is_own or not self._leads or batch.code == (staged.code or 1)
         is_delegated = False
@@ -392,22 +387,23 @@ class Stage:
                 staged.newer_nid = self._rollout.newer_node(names, batch.code)
                 is_delegated = bool(staged.newer_nid) and self._rollout.has_met_unknown(names)
         self._applier.prefetch(commands, None)
-        if may_run and self._flight and self._flight[-1].is_open and self._may_share(staged):
+        if may_run and self._last_phase() == OPEN and self._may_share(staged):
             self._join(self._flight[-1], staged, calls)
             return True
         self._close_open()
         if self._flight and self._flight[-1].is_barrier:
             return False
         if not may_run:
-            self._return(staged)
+            self._submit(self.handoff.give_back(staged, self._new_id()))
         elif is_delegated:
-            self._delegate(staged)
+            self._submit(self.handoff.delegate(staged, self._new_id()))
         elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
             ids = [sent.header.id for sent in self._flight if sent.header is not None]
-            base = ids[-1] if ids else self._results.state_id
-            staged.progress = Progress(base, self._applier.term, self._monotonic())
+            staged.base = ids[-1] if ids else self._results.state_id
+            staged.progress = Progress(self._applier.term, self._monotonic())
             staged.progress.add(calls)
-            self._compute(staged, staged.progress)
+            staged.enter(COMPUTING)
+            self._compute(staged)
         else:
             self._seal(staged, None, 0)
         self._flight.append(staged)
@@ -440,11 +436,10 @@ class Stage:
 
     def _join(self, opened: Staged, staged: Staged, calls: Calls) -> None:
         """Compute a batch as a part of the open entry."""
-        progress: Any = opened.progress
-        opened.is_open = False
+        opened.enter(COMPUTING)
         opened.join(staged)
-        progress.add(calls)
-        self._compute(opened, progress)
+        opened.progress.add(calls)
+        self._compute(opened)
 
     def _may_stay_open(self, staged: Staged, progress: Progress) -> bool:
         if staged.payload_bytes + progress.results_bytes >= OPEN_BYTES_MAX:
@@ -453,56 +448,27 @@ class Stage:
 
     def _close_open(self) -> None:
         """Propose the open entry, if there is one."""
-        if self._flight and self._flight[-1].is_open:
-            staged: Any = self._flight[-1]
-            self._finish(staged, staged.progress)
+        if self._last_phase() == OPEN:
+            self._finish(self._flight[-1])
 
     def _new_id(self) -> bytes:
         return packb([self._applier.incarnation, self._proposer.start, next(self._serials)])
 
-    def _return(self, staged: Staged) -> None:
-        """Leave a batch to its own node."""
-        self._pause_for(staged, staged.key, ResultHeader(self._new_id()))
-
-    def _delegate(self, staged: Staged) -> None:
-        """Leave a batch to a newer node, and drop whatever its calls have done here."""
-        batch = staged.batch
-        delegation = Delegation(
-            staged.newer_nid, *staged.key, batch.count, batch.code, batch.payload
-        )
-        staged.progress, staged.changes, staged.numbers = None, [], {}
-        header = ResultHeader(self._new_id(), results=packb([*delegation]))
-        # Consensus tells a node at once that an entry with its incarnation is committed. No session
-        # has the start 0, so no node takes this entry for a batch of its own that was returned.
-        incarnations = {member.nid: member.incarnation for member in self._applier.members.members}
-        self._pause_for(staged, (incarnations.get(staged.newer_nid, 0), 0, 0), header)
-
-    def _pause_for(self, staged: Staged, key: Key, header: ResultHeader) -> None:
-        staged.is_barrier, staged.header = True, header
-        staged.entry = Computed(*key, 1, 0, header.encode())
-        self._propose(staged)
-        self.extend_pause()
-        self._loop.call_later(RETURNED_SECONDS, self._end_pause, staged)
-
-    def _end_pause(self, staged: Staged) -> None:
-        """Give up on a node that does not compute its batch. If it lives, it sends it again."""
-        if not (self._flight and self._flight[-1] is staged):
-            return
-        if self._loop.time() < self._paused_until:
-            self._loop.call_at(self._paused_until, self._end_pause, staged)
-            return
+    def _give_up(self, staged: Staged) -> None:
+        """A node does not compute the batch that it was left. If it lives, it sends it again."""
         if staged.newer_nid:  # another node takes it, or else this one
             self._rollout.shun(staged.newer_nid)
             self._start_over()
             return
-        self._flight.pop()
+        self._flight.pop().enter(ENDED)
         self._queue = {
             key: queued for key, queued in self._queue.items() if queued.session != staged.session
         }
         self.soon()
 
-    def _compute(self, staged: Staged, progress: Progress) -> None:
+    def _compute(self, staged: Staged) -> None:
         """Run a batch's calls for a time slice. After the last, propose it with their results."""
+        progress = staged.progress
         store, reader = self._host.store, self._reader
         now_ms = reader.read_queue.clock_ms
         goes_on = progress.done > progress.batch_at or progress.is_held
@@ -526,7 +492,7 @@ class Stage:
                 store.now_ms, reader.reading = before_ms, False
         staged.change_bytes += _bytes_in(staged.changes[counted:])
         if staged.newer_nid and self._executor.has_met_unknown():
-            self._delegate(staged)
+            self._submit(self.handoff.delegate(staged, self._new_id()))
             return
         progress.limit(until_ms)
         if is_timed:
@@ -534,20 +500,21 @@ class Stage:
         if progress.done < len(progress.words):
             return
         if self._may_stay_open(staged, progress):
-            staged.is_open = True
+            staged.enter(OPEN)
         else:
-            self._finish(staged, progress)
+            self._finish(staged)
 
-    def _finish(self, staged: Staged, progress: Progress) -> None:
+    def _finish(self, staged: Staged) -> None:
         """Seal an entry whose calls have all run."""
-        staged.progress, staged.is_open = None, False
+        progress = staged.progress
+        staged.progress = NO_PROGRESS  # the entry will have the results, which may be large
         staged.took_ms = int((self._monotonic() - progress.began) * 1000)
         data = progress.encode(staged.is_change_set)
         staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
         if staged.payload_bytes + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
             staged.parts.append(b"")
         header = ResultHeader(
-            self._new_id(), progress.base, progress.term, progress.since_ms, progress.until_ms,
+            self._new_id(), staged.base or b"", progress.term, progress.since_ms, progress.until_ms,
             len(staged.changes), len(staged.parts) - 1, staged.parts.pop(), staged.places(),
         )  # fmt: skip
         if progress.errors:
@@ -641,40 +608,41 @@ class Stage:
 
     def _seal(self, staged: Staged, header: ResultHeader | None, wait_ms: int) -> None:
         """Make the entry, and propose it after `wait_ms` or after its parts."""
-        batch, staged.header = staged.batch, header
+        staged.header = header
         if header is None:
-            entry = Computed(*staged.key, batch.count, 0, batch.payload)
+            staged.entry = Computed(*staged.key, staged.batch.count, 0, staged.batch.payload)
         else:
-            entry = staged.entry_with(header)
-        staged.is_barrier |= wait_ms > 0 or bool(staged.parts)
+            staged.entry = staged.entry_with(header)
+        if wait_ms > 0 or staged.parts:
+            staged.is_barrier = True
         if wait_ms > 0:
-            self._loop.call_later(wait_ms / 1000, self._release, staged, entry)
+            staged.enter(EARLY)
+            self._loop.call_later(wait_ms / 1000, self._release, staged)
         else:
-            self._release(staged, entry)
+            self._release(staged)
 
-    def _release(self, staged: Staged, entry: Computed) -> None:
-        staged.entry = entry
+    def _release(self, staged: Staged) -> None:
+        if staged.phase == ENDED:  # while it was early
+            return
         if staged.parts:
+            staged.enter(IN_PARTS)
             self.soon()
         else:
-            self._propose(staged)
+            staged.enter(PROPOSED)
+            self._submit(staged.entry)
 
     def _send_part(self, staged: Staged) -> None:
         """Propose the next piece of long results when the one before it is applied."""
-        if staged.header is None or staged.entry is None:
+        if staged.header is None:
             return
         stored = count_parts(self._host.store, staged.header.id)
         if stored >= staged.parts_sent:
             staged.parts_sent = stored + 1
             if stored == len(staged.parts):
-                self._propose(staged)
+                self._submit(staged.entry)
             else:
                 command = system_command([PART, staged.header.id, stored, staged.parts[stored]])
                 self._submit(Computed(0, 0, 0, 1, 0, command))
-
-    def _propose(self, staged: Staged) -> None:
-        if staged.entry is not None:
-            self._submit(staged.entry)
 
     def _submit(self, batch: Computed | Uncomputed) -> None:
         """Pass a batch on to consensus. Those of one turn go together, so they share a sync."""

@@ -9,7 +9,7 @@ cdef class Progress:
     cdef dict results, errors, sessions
     cdef Py_ssize_t done, batch_at, results_bytes
     cdef bint is_held
-    cdef readonly object base, term
+    cdef readonly object term
     cdef object now_ms, since_ms, until_ms
     cdef double began
 
@@ -20,14 +20,16 @@ cdef class Progress:
 
 @cython.final
 cdef class Staged(CallTally):
-    cdef public object batch, header, entry, took_ms, early_ms, callers_until_ms, newer_nid
+    cdef public object batch, base, header, entry, took_ms, early_ms, callers_until_ms, newer_nid
+    cdef readonly str phase
     cdef public tuple key, session
     cdef public list batches, keys, parts, changes
     cdef public dict numbers
     cdef public Py_ssize_t misses, parts_sent, change_bytes, payload_bytes
-    cdef public bint is_change_set, is_open, is_repeated, is_barrier, skips_timers
+    cdef public bint is_change_set, is_repeated, is_barrier, skips_timers
     cdef public Progress progress
 
+    cpdef enter(self, str phase)
     cdef join(self, Staged other)
     @cython.locals(staged=Staged)
     cpdef list anew(self)

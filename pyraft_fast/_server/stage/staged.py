@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Literal, TypeAlias
 
 from msgspec.msgpack import encode
 
@@ -11,18 +11,42 @@ from pyraft_fast._commands.state.computed import ResultHeader
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._native._entry import ANY_SENDER, packb
 from pyraft_fast._server.writes.calls import Calls, CallTally
+from pyraft_fast.errors import check
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
 # msgpack's marks. The results are encoded already, so a change set only puts them into an array.
 PAIR: Final = b"\x92"
 ARRAY_32: Final = b"\xdd"
 NIL: Final = b"\xc0"
+EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
+
+Phase: TypeAlias = Literal[
+    "queued", "computing", "open", "early", "in parts", "proposed", "handed off", "ended"
+]
+QUEUED: Final = "queued"
+COMPUTING: Final = "computing"  # its calls are running, perhaps over several time slices
+OPEN: Final = "open"  # they have run, and another batch may join the entry
+EARLY: Final = "early"  # they have run for a time that has yet to come; see `note_expiry`
+IN_PARTS: Final = "in parts"  # long results go ahead in entries of their own
+PROPOSED: Final = "proposed"
+HANDED_OFF: Final = "handed off"  # another node computes it; see `handoff`
+ENDED: Final = "ended"  # it is applied, or dropped. Another attempt gets a new `Staged`
+NEXT_PHASES: Final[dict[Phase, tuple[Phase, ...]]] = {
+    QUEUED: (COMPUTING, PROPOSED, HANDED_OFF),
+    COMPUTING: (OPEN, PROPOSED, EARLY, IN_PARTS, HANDED_OFF, ENDED),
+    OPEN: (COMPUTING, PROPOSED, EARLY, IN_PARTS, ENDED),
+    EARLY: (PROPOSED, IN_PARTS, ENDED),
+    IN_PARTS: (ENDED,),
+    PROPOSED: (ENDED,),
+    HANDED_OFF: (ENDED,),
+    ENDED: (),
+}
 
 
 class Progress:
     """The calls of an entry, and the results of those before `done`."""
 
-    def __init__(self, base: bytes, term: int, began: float) -> None:
+    def __init__(self, term: int, began: float) -> None:
         self.positions: list[int] = []  # of the calls among the entry's commands
         self.words: list[list[Any]] = []
         self.onces: list[Any] = []  # the words of RAFT.ONCE, for a call that it wraps
@@ -33,7 +57,8 @@ class Progress:
         self.errors: dict[int, Any] = {}
         self.sessions: dict[int, list[Any]] = {}  # of the calls that use up a number
         self.results_bytes = 0
-        self.base, self.term, self.began = base, term, began
+        self.term = term
+        self.began = began
         self.now_ms = self.since_ms = self.until_ms = 0  # see `ResultHeader`
 
     def add(self, calls: Calls) -> None:
@@ -60,10 +85,14 @@ class Progress:
         return b"".join([start, *results, packb(self.sessions)])
 
 
+NO_PROGRESS: Final = Progress(0, 0.0)
+
+
 class Staged(CallTally):
     """A batch, any that have joined it, and their results. The tally is that of the first."""
 
     def __init__(self, batch: Uncomputed) -> None:
+        self.phase: Phase = QUEUED
         self.batch = batch
         self.key: Key = batch.incarnation, batch.start, batch.batch
         self.session = batch.incarnation, batch.start
@@ -71,14 +100,13 @@ class Staged(CallTally):
         self.keys = [self.key]
         self.payload_bytes = len(batch.payload)
         self.is_change_set = False
-        self.is_open = False  # its calls have run, and another batch may join it
         self.is_repeated = False  # an entry with this batch was skipped, so it gets one of its own
         self.misses = 0  # how often its results expired before the entry was stamped
         self.took_ms = 0
         self.early_ms = 0  # its calls run for a time that is this far ahead
         self.callers_until_ms = inf  # the earliest deadline among the calls that have run
         self.header: ResultHeader | None = None  # None if there is nothing to compute
-        self.entry: Computed | None = None  # None until it may be proposed
+        self.entry = EMPTY_ENTRY  # until it is sealed
         self.parts: list[bytes] = []
         self.parts_sent = 0
         self.changes: list[Any] = []
@@ -87,7 +115,21 @@ class Staged(CallTally):
         self.is_barrier = False  # nothing can be computed until it is applied
         self.skips_timers = False
         self.newer_nid = ""  # the node that gets it if a call meets unknown fields
-        self.progress: Progress | None = None  # until it is sealed
+        self.progress = NO_PROGRESS  # unless it is computing or open
+        self.base: bytes | None = None  # the state that its calls ran on, if they ran here
+
+    def enter(self, phase: Phase) -> None:
+        """Go on to the next phase."""
+        if phase not in NEXT_PHASES[self.phase]:
+            check(False, "a staged batch takes its phases in order", self.phase, phase)
+        self.phase = phase
+
+    def drop_results(self) -> None:
+        """Forget what its calls have done."""
+        self.progress = NO_PROGRESS
+        self.base = None
+        self.changes = []
+        self.numbers = {}
 
     def join(self, other: Staged) -> None:
         """Take another batch into this entry."""

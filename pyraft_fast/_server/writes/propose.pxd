@@ -2,30 +2,26 @@ cimport cython
 
 from pyraft_fast._native._entry cimport add_command
 from pyraft_fast._native._queues cimport Queue
-from pyraft_fast._native._system cimport monotonic_ns
 from pyraft_fast._server.writes.batches cimport OpenBatch, SentBatch, piggybacked_read, sent_batch
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.dispatch.origin cimport Origin
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._server.dispatch.command_stats cimport CommandStats, Times
+from pyraft_fast._server.dispatch.command_stats cimport CommandStats
+from pyraft_fast._server.writes.flow cimport FlowControl
 
 cdef Bounds bounds
-cdef Py_ssize_t BATCH_CALLS_MAX, TIMED_ONE_IN
+cdef Py_ssize_t BATCH_CALLS_MAX
 
 
 cdef class Proposer:
     cdef public object _loop, _time
     cdef public object _sink
     cdef public list dirty
-    cdef public object _resume
+    cdef readonly FlowControl flow
     cdef public object _arm
-    cdef public Py_ssize_t batches_max
-    cdef public Py_ssize_t bytes_max
-    cdef public Py_ssize_t unsent_max
     cdef public unsigned long long start
     cdef public bint serving
     cdef public object why_held
-    cdef public bint full
     cdef public bint is_out_of_memory
     cdef long long _marked_serial
     cdef public OpenBatch open
@@ -33,22 +29,13 @@ cdef class Proposer:
     cdef public Queue _unsent, _sent
     cdef OpenBatch _spare
     cdef public SentBatch _growing
-    cdef public Py_ssize_t _unsent_bytes
-    cdef public Py_ssize_t _sent_bytes
     cdef public unsigned long long _next_number
     cdef public bint _turn_scheduled
     cdef public Py_ssize_t _seen
     cdef public Py_ssize_t _still
     cdef public CommandStats refused
-    cdef public Times commits
-    cdef public unsigned long long _timed
-    cdef public long long _timed_ns
-    cdef double _timed_at
-    cdef readonly double round_trip_seconds
-    cdef bint _has_round_trip, _has_progressed, _has_timed_out
+    cdef bint _has_progressed, _has_timed_out
     cdef readonly long long added_bytes
-    cdef long long _credit_bytes
-    cdef double _credit_at
     cdef public object _resent_after
     cdef object _shortcut
     cdef bint _was_lone
@@ -80,16 +67,12 @@ cdef class Proposer:
     cdef bint _joins(self, OpenBatch batch, SentBatch sent) except -1
     @cython.locals(count=Py_ssize_t)
     cdef bint _may_grow(self, OpenBatch batch) except -1
-    @cython.locals(under_way=Py_ssize_t)
     cdef bint _has_space(self, OpenBatch batch) except -1
-    cdef bint _fits_window(self, long long nbytes) except -1
-    cpdef double period_seconds(self)
     cdef _close(self)
     cdef OpenBatch _fresh(self)
     cdef _send_unsent(self)
     @cython.locals(batch=OpenBatch)
     cdef OpenBatch _next_unsent(self)
-    cdef _relieve(self)
     @cython.locals(count=Py_ssize_t, deadline=double, payload=bytes)
     cdef _send(self, OpenBatch batch)
     cdef bint _propose(self, SentBatch batch) except -1
@@ -103,6 +86,4 @@ cdef class Proposer:
     cdef SentBatch _next_sent(self)
     cdef void _grown_to(self, OpenBatch batch, Py_ssize_t nbytes) noexcept
     cpdef bint is_stuck(self) except -1
-    @cython.locals(seconds=double, quickest=double)
-    cdef _end_timing(self)
     cdef OpenBatch _open_for_writes(self)

@@ -2,7 +2,7 @@
 
 It does not know whether this node leads, because consensus forwards batches itself. A batch with
 calls to machines goes to the leader's `stage` first. So do all batches behind it, or they would
-overtake it.
+overtake it. `flow` decides how much may be in flight.
 
 A client's error depends on whether its batch got a number. If not, the write surely did not happen
 (CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
@@ -22,7 +22,6 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterable
 from itertools import islice
-from math import exp
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.data.once import WRAPPED_AT
@@ -32,17 +31,14 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import (
     ANSWER_SECONDS_MAX,
     LEADERLESS_SECONDS_MAX,
-    PENDING_BATCHES_MAX,
-    PENDING_BYTES_MAX,
 )
 from pyraft_fast._native._entry import Batch, add_command, packb
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._queues import Queue
-from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.bounds import ANSWER_SECONDS, bounds
 from pyraft_fast._server.consensus import ProposalSink, Shortcut
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.dispatch.command_stats import CommandStats, Times
+from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.dispatch.rounds import ReadGroup
 from pyraft_fast._server.writes.batches import (
@@ -53,6 +49,7 @@ from pyraft_fast._server.writes.batches import (
     piggybacked_read,
     sent_batch,
 )
+from pyraft_fast._server.writes.flow import FlowControl
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 from pyraft_fast.protocol._tracing import TracedName
 
@@ -60,11 +57,7 @@ LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
 STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
 GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
-UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
 BATCH_CALLS_MAX: Final = 64  # to machines; if one item that they saw expires, all run again
-QUEUE_SECONDS: Final = 0.05  # that commands may wait behind those in flight, besides the distance
-TIMED_ONE_IN: Final = 8  # batches; a power of two
-ROUND_TRIP_SECONDS_MAX: Final = 0.5  # a commit that takes longer was held up by more than distance
 
 SendToStage: TypeAlias = Callable[[int, int, int, int, bytes, bytes], None]  # see `Stage.send`
 
@@ -81,51 +74,53 @@ class Proposer:
         self, loop: asyncio.AbstractEventLoop, dirty: list[Origin], resume: Callable[[], None],
         arm: Callable[[], None],
     ) -> None:  # fmt: skip
-        self._loop, self._time = loop, loop.time
-        self._sink: Any = None  # ProposalSink; None without consensus
-        self.dirty = dirty
-        self._resume = resume  # called when `full` has become false again
+        self._loop = loop
+        self._time = loop.time
         self._arm = arm  # schedules `sweep`
-        self.batches_max = PENDING_BATCHES_MAX  # sent and not applied
-        self.bytes_max = PENDING_BYTES_MAX  # of these
-        self.unsent_max = UNSENT_BATCHES_MAX
-        self.start = 0  # number of this serving session; 0: consensus is not there
+        self.dirty = dirty
+        self.flow = FlowControl(loop.time, resume)
+        self.refused = CommandStats()  # writes that failed without reaching their handler
+        self.added_bytes = 0  # the size of all writes so far
+
+        # The session. Its number is `start`, which is 0 while consensus is not there.
+        self.start = 0
+        self._sink: Any = None  # a ProposalSink, or None without consensus
+        self._next_number = 1
+        self._resent_after = -1  # the last applied number when all was sent again for a gap
         self.serving = False  # whether a leader is known, so that sending makes sense
-        self.why_held: Callable[[], str] = str  # if it is not for lack of a leader
-        self.full = False  # back-pressure: connections must not add writes
-        self.is_out_of_memory = False  # each batch then says so; see `growth`
-        self._marked_serial = -1  # of the last batch that does
+        self.why_held: Callable[[], str] = str  # gives any other reason for not sending
+
+        # A batch is open, then unsent, and then sent. `serial` counts the open ones.
         self.open = OpenBatch(0.0)
-        self.serial = 0  # of the open batch
-        self._spare: OpenBatch | None = None  # one that was sent, and keeps its buffer
+        self.serial = 0
         self._unsent: Queue[OpenBatch] = Queue()
         self._sent: Queue[SentBatch] = Queue()
+        self._spare: OpenBatch | None = None  # a sent batch whose buffer can be used again
         self._growing: SentBatch | None = None  # the last sent batch, while it can grow
-        self._unsent_bytes = self._sent_bytes = 0
-        self._next_number = 1
         self._turn_scheduled = False
-        self._seen = 0  # commands in the open batch when it was last left open
-        self._still = 0  # turns since then that brought it none
-        self.refused = CommandStats()  # writes that failed without reaching their handler
-        self.commits = Times()  # from sending a batch to applying it here; one is timed at a time
-        self._timed = 0  # its number
-        self._timed_ns = 0  # when it left
-        self._timed_at = 0.0  # the loop's time of its first command
-        self.round_trip_seconds = 0.0  # the quickest of those commits under this leader
-        self._has_round_trip = False
-        self._credit_bytes, self._credit_at = 0, 0.0  # recently applied; it decays
-        self.added_bytes = 0  # of all writes so far
+        # The commands in the open batch when it was last left open, and the turns without new ones.
+        self._seen = 0
+        self._still = 0
+
+        # On a full node, each batch begins with a mark; see `growth`.
+        self.is_out_of_memory = False
+        self._marked_serial = -1
+
+        # Time limits
         self._has_progressed = False  # a batch was applied since the last sweep
-        self._has_timed_out = False  # and no batch has been applied since
-        self._resent_after = -1  # last applied number when everything was re-sent for a gap
+        self._has_timed_out = False  # a batch has timed out, and none was applied since
+
+        # Writes from other threads
+        self.is_delegated = False
         self._shortcut: Shortcut | None = None
         self._was_lone = False  # the batch that was applied last had a single command
-        self.is_delegated = False
         self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
+
+        # Calls to machines
         self._stage: SendToStage | None = None
-        self._codes: dict[str, int] = {}  # of the machines' writes
-        self._staged_number = 0  # of the newest pending batch that needs the stage
-        self._returned_number = 0  # of the newest batch that this node had to compute itself
+        self._codes: dict[str, int] = {}  # see `Executor.codes`
+        self._staged_number = 0  # the newest pending batch that needs the stage
+        self._returned_number = 0  # the newest batch that this node had to compute itself
 
     def use_stage(self, send: SendToStage, codes: dict[str, int]) -> None:
         """Send batches with any of these writes through `Stage.send`."""
@@ -269,7 +264,7 @@ class Proposer:
         self._unsent.append(batch)
         for _ in range(self._unsent.size - 1):
             self._unsent.append(self._unsent.popleft())
-        self._unsent_bytes += batch.nbytes
+        self.flow.unsent_bytes += batch.nbytes
         self._arm()
         self._schedule()
 
@@ -373,7 +368,7 @@ class Proposer:
             self._growing = None
             return False
         sent.add(count, payload, batch.ops)
-        self._sent_bytes += len(payload)
+        self.flow.sent_bytes += len(payload)
         return True
 
     def _may_grow(self, batch: OpenBatch) -> bool:
@@ -394,43 +389,18 @@ class Proposer:
         )
 
     def _has_space(self, batch: OpenBatch) -> bool:
-        """Whether `batch` can be sent without overflowing the queue of the link to the leader.
-
-        A batch of any size may go when nothing else is in flight.
-        """
-        under_way = self._sent_bytes
-        return (
-            self.serving
-            and self.start != 0
-            and self._sent.size < self.batches_max
-            # Each pauses the stage, so gather more.
-            and not (self._returned_number and self._sent.size)
-            and (not under_way or self._fits_window(under_way + batch.nbytes))
-        )
-
-    def _fits_window(self, nbytes: int) -> bool:
-        """Whether this much may be in flight: what was applied lately, and a little more.
-
-        At 5 MB/s, 30 values of 1 MB would fill the link for 6 s. This node's acknowledgements and
-        reads would wait behind them, so that nothing is applied and all of them time out.
-        """
-        if nbytes <= bounds.window_bytes_min:
-            return True
-        now = self._time()
-        decay = exp((self._credit_at - now) / self.period_seconds())
-        self._credit_bytes, self._credit_at = int(self._credit_bytes * decay), now
-        return nbytes <= min(bounds.window_bytes_min + self._credit_bytes, self.bytes_max)
-
-    def period_seconds(self) -> float:
-        """How much work, in seconds, a window lets be in flight."""
-        return QUEUE_SECONDS + 2 * self.round_trip_seconds
+        """Whether `batch` can be sent now."""
+        if not self.serving or self.start == 0:
+            return False
+        if self._returned_number and self._sent.size:  # each pauses the stage, so gather more
+            return False
+        return self.flow.has_room(self._sent.size, batch.nbytes)
 
     def _close(self) -> None:
         batch = self._fresh()
         self._unsent.append(batch)
-        self._unsent_bytes += batch.nbytes
-        if self._unsent.size >= self.unsent_max or self._unsent_bytes >= self.bytes_max:
-            self.full = True
+        self.flow.unsent_bytes += batch.nbytes
+        self.flow.check_full(self._unsent.size)
 
     def _fresh(self) -> OpenBatch:
         """Open a new batch, and return the previous one."""
@@ -444,23 +414,12 @@ class Proposer:
     def _send_unsent(self) -> None:
         while self._unsent.size and self._has_space(self._unsent.at(0)):
             self._send(self._next_unsent())
-        if self.full:
-            self._relieve()
+        self.flow.relieve(self._unsent.size)
 
     def _next_unsent(self) -> OpenBatch:
         batch = self._unsent.popleft()
-        self._unsent_bytes -= batch.nbytes
+        self.flow.unsent_bytes -= batch.nbytes
         return batch
-
-    def _relieve(self) -> None:
-        """End back-pressure once the queue is half empty."""
-        if (
-            self.full
-            and self._unsent.size <= self.unsent_max // 2
-            and self._unsent_bytes <= self.bytes_max // 2
-        ):
-            self.full = False
-            self._resume()
 
     def _send(self, batch: OpenBatch) -> None:
         count, deadline = len(batch.commands), batch.born + ANSWER_SECONDS
@@ -527,15 +486,12 @@ class Proposer:
         """Make a batch the newest of the session."""
         self._next_number += 1
         self._sent.append(sent)
-        self._sent_bytes += sent.nbytes
-        if not self._timed and sent.number % TIMED_ONE_IN == 1:
-            self._timed, self._timed_ns = sent.number, monotonic_ns()
-            self._timed_at = sent.deadline - ANSWER_SECONDS
+        self.flow.note_sent(sent.number, sent.nbytes, sent.deadline - ANSWER_SECONDS)
 
     def resend(self) -> None:
         """Resend all unapplied batches in order, after a gap or a change of leader or link."""
         self.stop_growing()  # both copies must stay identical
-        self._timed, self._has_round_trip = 0, False
+        self.flow.measure_anew()
         for batch in self._sent:
             self._propose(batch)
 
@@ -614,28 +570,19 @@ class Proposer:
         batch = self._next_sent()
         if batch.number != number:
             check(False, "batches apply in order", batch.number, number)
-        if batch.number == self._timed:
-            self._end_timing()
+        self.flow.note_applied(batch.number)
         self._has_progressed, self._has_timed_out = True, False
-        if self._unsent.size or self.full or self.open.ops:
-            self._credit_bytes += batch.nbytes
+        if self._unsent.size or self.flow.is_full or self.open.ops:
+            self.flow.widen(batch.nbytes)
             self._schedule()
         if number > self._returned_number:
             self._returned_number = 0
         self._was_lone = batch.count == 1 and not batch.code
         return batch.ops
 
-    def _end_timing(self) -> None:
-        self._timed = 0
-        self.commits.add(monotonic_ns() - self._timed_ns, 1)
-        seconds = max(self._time() - self._timed_at, 0.0)  # the loop's clock is coarse
-        quickest = self.round_trip_seconds if self._has_round_trip else ROUND_TRIP_SECONDS_MAX
-        if seconds < quickest:
-            self.round_trip_seconds, self._has_round_trip = seconds, True
-
     def _next_sent(self) -> SentBatch:
         batch = self._sent.popleft()
-        self._sent_bytes -= batch.nbytes
+        self.flow.sent_bytes -= batch.nbytes
         if batch.number == self._staged_number:
             self._staged_number = 0
         if batch is self._growing:
@@ -645,13 +592,13 @@ class Proposer:
     def covered(self, number: int) -> None:
         """Retire the batches up to `number`, which a snapshot covers. Their results are lost."""
         self.reclaim()
-        self._timed = 0
+        self.flow.stop_timing()
         error = Uncertain("the write was applied, but its result was lost with a snapshot install")
         while self._sent.size and self._sent.at(0).number <= number:
             batch = self._next_sent()
             if batch.ops:
                 self._refuse(batch.ops, error)
-        if self._unsent.size or self.full:
+        if self._unsent.size or self.flow.is_full:
             self._schedule()
 
     def new_session(
@@ -662,7 +609,7 @@ class Proposer:
         self.start = start
         self._sink, self._shortcut = sink, shortcut
         self._next_number = 1
-        self._timed = 0
+        self.flow.stop_timing()
         self._resent_after = -1
         self._growing = None
         self._schedule()
@@ -677,7 +624,9 @@ class Proposer:
         self.serving = False
         self._shortcut = None
         sent, self._sent = self._sent, Queue()
-        self._sent_bytes = self._staged_number = self._returned_number = 0
+        self.flow.sent_bytes = 0
+        self._staged_number = 0
+        self._returned_number = 0
         for batch in sent:
             if batch.ops:
                 self._refuse(batch.ops, error)
@@ -688,7 +637,7 @@ class Proposer:
             self._refuse(self._next_unsent().ops, error)
         if self.open.ops:
             self._refuse(self._fresh().ops, error)
-        self._relieve()
+        self.flow.relieve(self._unsent.size)
 
     def sweep(self, now: float) -> None:
         """Fail overdue batches, and all earlier ones so that answers stay in order.
@@ -714,7 +663,7 @@ class Proposer:
             self._refuse(self._next_unsent().ops, error)
         if is_open_late:
             self._refuse(self._fresh().ops, error)
-        if self._unsent.size or self.open.ops or self.full:
+        if self._unsent.size or self.open.ops or self.flow.is_full:
             self._schedule()
 
     def _unsent_error(self, why_held: str) -> RaftException:

@@ -254,16 +254,16 @@ def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         proposer = service(node).shard.proposer
         client.ask("SET k 1", "MULTI", "INCR k")
-        proposer.unsent_max, unsent_max = (
+        proposer.flow.unsent_max, unsent_max = (
             -1,
-            proposer.unsent_max,
+            proposer.flow.unsent_max,
         )  # an empty queue is still too long
         node.in_loop(lambda: setattr(proposer, "full", True))
         client.send("EXEC")
         eventually(lambda: service(node).front.held)
 
         def relieve() -> None:
-            proposer.full, proposer.unsent_max = False, unsent_max
+            proposer.flow.is_full, proposer.flow.unsent_max = False, unsent_max
             service(node).front.resume()
 
         node.in_loop(relieve)

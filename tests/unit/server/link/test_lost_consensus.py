@@ -16,7 +16,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import calls
 from pyraft_fast._server.process import engine
-from pyraft_fast._server.writes import propose
+from pyraft_fast._server.writes import flow
 from pyraft_fast.errors import ClusterDown, TryAgain
 from tests.unit.server.fake import (
     INCARNATION,
@@ -216,15 +216,15 @@ def test_entries_of_an_earlier_session_are_applied_and_answer_nobody(tmp_path: P
 def test_back_pressure_stops_reading_and_loses_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(propose, "PENDING_BATCHES_MAX", 2)
-    monkeypatch.setattr(propose, "UNSENT_BATCHES_MAX", 2)
+    monkeypatch.setattr(flow, "PENDING_BATCHES_MAX", 2)
+    monkeypatch.setattr(flow, "UNSENT_BATCHES_MAX", 2)
     monkeypatch.setattr(bounds, "batch_commands_max", 10)
     log = FakeLog()
     log.commit = False
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         writer = threading.Thread(target=client.send, args=["INCR n"] * 20_000)
         writer.start()
-        while not node.engine._service.shard.proposer.full:
+        while not node.engine._service.shard.proposer.flow.is_full:
             node.in_loop(lambda: None)
         assert other.ask("PING") == "PONG"
         assert len(log.proposals) == 2
@@ -250,8 +250,8 @@ def asked_at_once(node: FakeNode, count: int, *words: str) -> list[Any]:
 def test_in_process_writes_wait_like_those_of_clients(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(propose, "PENDING_BATCHES_MAX", 2)
-    monkeypatch.setattr(propose, "UNSENT_BATCHES_MAX", 2)
+    monkeypatch.setattr(flow, "PENDING_BATCHES_MAX", 2)
+    monkeypatch.setattr(flow, "UNSENT_BATCHES_MAX", 2)
     monkeypatch.setattr(bounds, "batch_commands_max", 10)
     log = FakeLog()
     log.commit = False

@@ -40,7 +40,7 @@ def check_rest(scene: Scene) -> None:
     assert (applier.term, applier.time_ms) == (state.term, state.time_ms)
     proposer, front = service.shard.proposer, service.front
     assert (proposer.idle, service.shard.read_queue.idle, front.calls.count) == (True, True, 0)
-    assert (proposer._sent_bytes, proposer._unsent_bytes) == (0, 0)
+    assert (proposer.flow.sent_bytes, proposer.flow.unsent_bytes) == (0, 0)
     assert (front.gate.loading, front.gate.closed, front.reader.postponed) == (False, None, [])
     assert service.shard.role == scene.log.role
 

@@ -191,7 +191,7 @@ def test_a_batch_waits_for_the_end_of_the_turn_only_if_clients_alternate(second,
 
 def test_reads_are_taken_while_there_is_no_room_for_writes() -> None:
     world = World()
-    world.proposer.full = True
+    world.proposer.flow.is_full = True
     commands = [["get", "ok"], ["get", "ok"], ["set", "ok"], ["get", "ok"]]
     assert (
         world.slots[0].dispatcher.run(commands) == 3

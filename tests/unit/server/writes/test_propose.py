@@ -134,7 +134,7 @@ def test_commands_join_the_batch_that_nobody_has_taken() -> None:
     bench.turn(1)
     assert (bench.pipe.counts, bench.pipe.numbers) == ([6, 4, 1], [1, 2, 3])
     assert [len(bench.proposer.applied(number)) for number in (1, 2, 3)] == [6, 4, 1]
-    assert bench.proposer._sent_bytes == 0
+    assert bench.proposer.flow.sent_bytes == 0
 
 
 def test_a_batch_is_sent_again_as_it_is_and_grows_no_more() -> None:
@@ -183,7 +183,7 @@ def test_bytes_in_flight_are_bounded_but_a_lone_batch_is_always_sent(monkeypatch
     proposer = bench.proposer
     size = _limits.BATCH_BYTES_SOFT  # closes a batch
     monkeypatch.setattr(bounds, "window_bytes_min", size * 5 // 2)
-    proposer.bytes_max = size * 5 // 2
+    proposer.flow.bytes_max = size * 5 // 2
     for _ in range(4):
         proposer.write(Origin(), ["SET", "key", "x" * size], 0)
     bench.loop.turn()
@@ -325,7 +325,7 @@ def test_a_write_that_waited_at_the_gate_keeps_part_of_its_time() -> None:
 def test_a_write_that_waited_behind_others_does_not_blame_a_missing_leader() -> None:
     bench, writer, errors = Bench(), Told(), []
     writer.refuse = errors.append
-    bench.proposer.batches_max = 1
+    bench.proposer.flow.sent_max = 1
     for origin in (Told(), writer):
         bench.proposer.write(origin, ["incr", "n"], 0)
         bench.loop.turn()
