@@ -42,7 +42,7 @@ test: $(VENV)/.ready-test
 	@$(MAKE) --no-print-directory -j2 pytest check-quietly
 
 pytest: $(VENV)/.ready-test $(VENV)/.collected
-	$(PYTEST) $(PARALLEL) $(ARGS)
+	$(BOTH_PASSES)
 
 # Before the first run, fill the bytecode cache, or else each worker would compile the same files.
 $(VENV)/.collected: | $(VENV)/.ready-test
@@ -55,11 +55,12 @@ check-quietly:
 
 ## The lines and branches that `make test` runs in the tests' own processes. Quickest on Python 3.14.
 coverage: $(VENV)/.ready-test
-	$(PYTEST) $(PARALLEL) -m "not allocations" --cov --cov-report=term:skip-covered --cov-report=html $(ARGS)
+	PYRAFT_FAST_TEST_SOURCES=1 $(PYTEST) $(PARALLEL) -m "not allocations" --cov --cov-report=term:skip-covered --cov-report=html $(ARGS)
 
 # Tests start many processes, so always cache bytecode.
 PYTEST = env -u PYTHONDONTWRITEBYTECODE -u MAKEFLAGS $(BIN)/python -m pytest
 PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+BOTH_PASSES = tools/both_passes.sh $(PYTEST) $(PARALLEL) $(ARGS)
 
 ## All tests with all their cases, on each of PYTHONS. Each gets its own environment inside VENV.
 ## Then the three variants below.
@@ -98,7 +99,7 @@ LOWEST = $(VENV)/lowest
 test-lowest:
 	@$(MAKE) --no-print-directory $(LOWEST)/.ready-test VENV=$(LOWEST) PYTHON=$(firstword $(PYTHONS))
 	$(LOWEST)/bin/python -m pip install --quiet $$($(LOWEST)/bin/python tools/lowest.py)
-	$(subst $(BIN),$(LOWEST)/bin,$(PYTEST)) $(PARALLEL) $(ARGS)
+	$(subst $(BIN),$(LOWEST)/bin,$(BOTH_PASSES))
 
 ## The suites of RQ and django-redis, and real Celery, RQ and BullMQ workers, on nodes and on Valkey.
 LIBRARIES = $(VENV)/libraries

@@ -1,7 +1,8 @@
-"""Tests import the Python modules from source, so that they can inspect and replace parts of them.
+"""Tests run the compiled modules, as users do.
 
-The simulator's deliberate bugs rely on this. Nodes that tests start as processes run the compiled
-modules, as in production. So do the tests that `test_compiled.py` repeats.
+A test that replaces parts of those is marked `from_source`, and runs in a second pass that imports
+the `.py` files instead. The simulator's own commands do that too, because they shrink limits and
+insert bugs.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-COMPILED: Final = "PYRAFT_FAST_TEST_COMPILED"  # set: tests in this process use compiled modules
+SOURCES: Final = "PYRAFT_FAST_TEST_SOURCES"  # 1: import the sources; 0: the compiled modules
 LONG: Final = "PYRAFT_FAST_TEST_LONG"  # set: run the slow tests too, and all cases of the others
 SHIPPED_SIZES: Final = "PYRAFT_FAST_TEST_SHIPPED_SIZES"  # set: the simulator does not patch them
 
@@ -42,5 +43,8 @@ class FromSources:
         return None
 
 
-if not os.environ.get(COMPILED):
+if {"tests.sim", "tests.sim.bugs"} & set(sys.orig_argv):
+    os.environ.setdefault(SOURCES, "1")
+IS_COMPILED: Final = os.environ.get(SOURCES) != "1"
+if not IS_COMPILED:
     sys.meta_path.insert(0, FromSources)  # type: ignore[arg-type]

@@ -16,7 +16,7 @@ from typing import Any, Final
 import pytest
 from hypothesis import settings
 
-from tests import ROOT
+from tests import BY_MYPYC, IS_COMPILED, ROOT
 from tests.support.samples import IS_LONG
 
 # Test properties for the final summary. With several workers, only reports reach the main process.
@@ -30,12 +30,13 @@ LONGEST: Final = (
     "tests/e2e/test_upgrades.py",
     "tests/e2e/test_rig_faults.py",
     "tests/e2e/test_faults.py",
-    "tests/repo/test_compiled.py",
     "tests/sim/test_bugs.py",
     "tests/sim/test_simulator.py",
     "tests/e2e/test_sharing.py",
     "tests/unit/testing/test_fuzzing.py",
 )
+FROM_SOURCE: Final = "from_source"
+MYPYC_MODULES: Final = {".".join(path.relative_to(ROOT).with_suffix("").parts) for path in BY_MYPYC}
 PROCESS_TESTS: Final = f"{ROOT}/tests/e2e/"
 collect_ignore = ["libraries"]  # `make test-libraries` installs what they need, and names them
 
@@ -58,12 +59,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="write what the rules do now into tests/unit/raft/golden; then read the difference",
     )
-    parser.addoption(
-        "--first-cases",
-        action="store_true",
-        help="of a test with many cases run the first one only",
-    )
-    parser.addoption("--every", type=int, default=1, help="run every second test, or third ...")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -88,6 +83,24 @@ def small_heap() -> Iterator[None]:
     gc.collect()  # so that a file that was left open is blamed on these tests
 
 
+class CheckedPatch(pytest.MonkeyPatch):
+    """mypyc binds a module's names when it compiles, so a patch would be ignored in silence."""
+
+    def setattr(self, target, name, *value, **options):
+        owner = getattr(target, "__module__" if isinstance(target, type) else "__name__", None)
+        if isinstance(target, str):
+            owner = target.rpartition(".")[0]
+        if IS_COMPILED and owner in MYPYC_MODULES:
+            pytest.fail(f"{owner} is compiled: mark this test `{FROM_SOURCE}`")
+        super().setattr(target, name, *value, **options)
+
+
+@pytest.fixture
+def monkeypatch() -> Iterator[pytest.MonkeyPatch]:
+    with CheckedPatch.context() as patch:
+        yield patch
+
+
 def is_long(item: pytest.Item) -> bool:
     """Tests on real processes are long, except for the few that are marked `smoke`."""
     marks = {mark.name for mark in item.iter_markers()}
@@ -95,12 +108,19 @@ def is_long(item: pytest.Item) -> bool:
     return "long" in marks or (is_process and "smoke" not in marks)
 
 
-def pytest_ignore_collect(collection_path: Path) -> bool | None:
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """`make test` does not import files of process tests that have none for it.
 
     They may need packages that only `make test-long` installs. pytest does not ask about a file
     that the command line names.
     """
+    is_second_pass = config.getoption("markexpr") == FROM_SOURCE
+    if (
+        is_second_pass
+        and collection_path.match("test_*.py")
+        and FROM_SOURCE not in collection_path.read_text()
+    ):
+        return True
     if IS_LONG or not str(collection_path).startswith(PROCESS_TESTS):
         return None
     if collection_path.match("test_*.py") and "smoke" not in collection_path.read_text():
@@ -118,10 +138,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         or not is_long(item)
         or (item.path in named and not item.get_closest_marker("long"))
     ]
-    if config.getoption("--first-cases"):
-        kept = list({item.nodeid.partition("[")[0]: item for item in reversed(kept)}.values())
-        kept.reverse()
-    kept = kept[:: config.getoption("--every")]
+    if IS_COMPILED:
+        kept = [item for item in kept if not item.get_closest_marker(FROM_SOURCE)]
     chosen = set(kept)
     config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
     items[:] = kept

@@ -1,7 +1,4 @@
-"""Limits that keep the code readable: function length, line length and coding habits.
-
-File length is left to judgement: a file is as long as its one idea needs.
-"""
+"""The rules for the source that ruff cannot check."""
 
 from __future__ import annotations
 
@@ -12,43 +9,17 @@ from pathlib import Path
 from tests import ROOT
 from tests.support.sources import CYTHON, PYTHON, nodes_of, tree_of
 
-FUNCTION_LINES_MAX = 70
 LINE_CHARACTERS_MAX = 100
-PRINTING = {"cli.py", "proxy.py"}
 
 
-def test_lines_are_short() -> None:
+def test_lines_of_cython_are_short() -> None:
     wrong = [
         f"{path}:{number}"
-        for path in [*PYTHON, *CYTHON, *(ROOT / "tests").rglob("*.py")]
+        for path in CYTHON
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if len(line) > LINE_CHARACTERS_MAX or "\t" in line
     ]
     assert not wrong
-
-
-def bad_habit(path: Path, node: ast.AST) -> str:
-    match node:
-        case ast.FunctionDef() | ast.AsyncFunctionDef():
-            length = node.end_lineno - node.lineno + 1
-            return f"{node.name} has {length} lines" if length > FUNCTION_LINES_MAX else ""
-        case ast.Assert():
-            return "use errors.check"
-        case ast.ExceptHandler(type=None):
-            return "bare except"
-        case ast.Call(func=ast.Name(id="eval" | "exec")):
-            return "bytes never become code"
-        case ast.Call(func=ast.Name(id="print")) if path.name not in PRINTING:
-            return "use the logger"
-        case ast.Import() | ast.ImportFrom():
-            names = {getattr(node, "module", ""), *(alias.name for alias in node.names)}
-            return " ".join(names & {"*", "pickle", "marshal", "shelve"})
-    return ""
-
-
-def test_product_modules_have_good_habits() -> None:
-    found = [(path, node, bad_habit(path, node)) for path, node in nodes_of(PYTHON)]
-    assert not [f"{path}:{node.lineno}: {habit}" for path, node, habit in found if habit]
 
 
 def public_definitions(path: Path) -> list[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]:
@@ -62,7 +33,8 @@ def is_overload(node: ast.AST) -> bool:
     return any(ast.unparse(one) == "overload" for one in getattr(node, "decorator_list", ()))
 
 
-def test_modules_and_public_definitions_have_docstrings() -> None:
+def test_public_definitions_have_docstrings() -> None:
+    """ruff would skip the modules whose names start with an underscore, which most of ours do."""
     missing = [
         path for path in PYTHON if path.stat().st_size and not ast.get_docstring(tree_of(path))
     ]

@@ -35,7 +35,7 @@ from pyraft_fast._server.writes import flow, propose
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
 from pyraft_fast.errors import ClusterDown
-from tests import COMPILED, SHIPPED_SIZES
+from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, seats, znodes
 from tests.sim.loop import Process
 from tests.sim.shape import Shape
@@ -87,7 +87,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield footprint, "process_bytes", lambda: 0
     yield footprint, "resident_bytes", lambda: (0, 0)
     yield footprint, "time", SimpleNamespace(thread_time=float)
-    if "unexpected exception" in shape.features and not os.environ.get(COMPILED):
+    if "unexpected exception" in shape.features and not IS_COMPILED:
         # Real durations would decide which functions run, and so where the exception strikes.
         for module in (applier, command_stats, reading, stage):
             yield module, "monotonic_ns", lambda: round(simulation.world.now * 1e9) + 1
@@ -111,11 +111,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
         (pipe, "READ_BYTES", shape.read_bytes),
         (flow, "PENDING_BATCHES_MAX", shape.pending_batches),
         (bounds, "window_bytes_min", shape.window_bytes),
-        *(
-            ()
-            if os.environ.get(SHIPPED_SIZES) or os.environ.get(COMPILED)
-            else compiled_sizes(shape)
-        ),
+        *(() if os.environ.get(SHIPPED_SIZES) or IS_COMPILED else compiled_sizes(shape)),
     )
 
 

@@ -20,7 +20,7 @@ from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.work import Role
-from tests import COMPILED, SHIPPED_SIZES
+from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, features, patches
 from tests.sim.archives import Archive
 from tests.sim.backlogs import Backlogs
@@ -120,7 +120,7 @@ class Simulation:
         self.incarnations: dict[int, str] = {}
         self.network = Network(self.world)
         self.network.make_way = self._make_way
-        is_tiny = not (os.environ.get(COMPILED) or os.environ.get(SHIPPED_SIZES))
+        is_tiny = not (IS_COMPILED or os.environ.get(SHIPPED_SIZES))
         self.long_bytes = self.shape.long_bytes if is_tiny else LONG_BYTES_MIN
         self.checks = Checks(self)
         self.network.moved = self.checks.steps.moving.leaves

@@ -10,7 +10,7 @@ import pytest
 from tests.sim.bug import Bug
 from tests.sim.bugs import BUGS, QUICK, hunt
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.from_source]
 
 
 @pytest.mark.parametrize("bug", QUICK, ids=lambda bug: bug.name)

@@ -7,6 +7,8 @@ import pytest
 from pyraft_fast import Machine, read, write
 from tests.sim.cluster import Cluster
 
+pytestmark = pytest.mark.from_source
+
 
 class Counter(Machine):
     count: int = 0

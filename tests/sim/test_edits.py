@@ -12,6 +12,8 @@ from tests.sim.bug import Bug
 from tests.sim.bugs import BUGS
 from tests.sim.edits import Edit, Misfit, made
 
+pytestmark = pytest.mark.from_source
+
 
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
 def test_the_edits_of_a_bug_fit_the_product_and_change_it(bug: Bug) -> None:

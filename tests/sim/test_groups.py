@@ -15,6 +15,8 @@ from tests.sim.groups import Pair, simulate
 from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
 
+pytestmark = pytest.mark.from_source
+
 SETTLE = Moves.do_settle
 RUN_HANDLER = Router.run_handler
 

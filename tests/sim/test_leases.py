@@ -16,6 +16,8 @@ from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
 from tests.sim.scene import Scene, call
 
+pytestmark = pytest.mark.from_source
+
 LEASE, OUTAGE = 3, 4
 
 

@@ -15,6 +15,8 @@ from tests.sim.machine import Machine
 from tests.sim.scene import Scene
 from tests.support.samples import sample
 
+pytestmark = pytest.mark.from_source
+
 WRITES = 100
 SMALL = {
     "inflight": (1, 3),

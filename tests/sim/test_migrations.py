@@ -20,6 +20,8 @@ from tests.sim.scene import Scene, call
 from tests.sim.seats import RELEASES
 from tests.unit.machines.seats import EURO
 
+pytestmark = pytest.mark.from_source
+
 SEATS = 60
 
 

@@ -12,6 +12,8 @@ from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.unit.raft.invariants import Broken
 
+pytestmark = pytest.mark.from_source
+
 
 class Prices(Machine):
     cents: dict[str, int]

@@ -11,6 +11,8 @@ from tests.sim.bugs import named
 from tests.sim.lines import Lines
 from tests.sim.scene import Scene
 
+pytestmark = pytest.mark.from_source
+
 
 def test_a_laggard_answers_a_leader_that_was_set_up_anew_behind_its_back() -> None:
     """The laggard knows only the leader's old incarnation. The leader must accept its links."""

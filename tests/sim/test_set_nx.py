@@ -11,6 +11,8 @@ from tests.sim import Options, clients
 from tests.sim.run import Simulation
 from tests.support.samples import IS_LONG
 
+pytestmark = pytest.mark.from_source
+
 SEEDS = 60 if IS_LONG else 4
 
 

@@ -26,6 +26,8 @@ from tests.sim.watchers import Watchers
 from tests.support.samples import IS_LONG
 from tests.unit.raft.invariants import Broken
 
+pytestmark = pytest.mark.from_source
+
 SEEDS = 200 if IS_LONG else 2
 FAULT_SECONDS = 0.0 if IS_LONG else 1.0  # 0: the seed decides
 CRASHES = {

@@ -10,6 +10,8 @@ from tests.sim.machine import Machine
 from tests.sim.scene import Scene
 from tests.support.samples import sample
 
+pytestmark = pytest.mark.from_source
+
 
 def write(scene: Scene, count: int) -> None:
     leader = scene.leader()

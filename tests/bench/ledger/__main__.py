@@ -9,14 +9,12 @@ the package asyncpg.
 
 import argparse
 import multiprocessing
-import os
 import statistics
 import tempfile
 from collections import defaultdict
 from contextlib import ExitStack
 
 from pyraft_fast._tools.bench.processes import free_ports
-from tests import COMPILED
 from tests.bench.ledger import ACCOUNTS, FUNDS, PAGE_ITEMS, READ_ACCOUNTS
 from tests.bench.ledger.machine import InMachine, InWorker
 from tests.bench.ledger.program import program
@@ -82,7 +80,6 @@ def main():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=2, help="per round and side")
     arguments = parser.parse_args()
-    os.environ[COMPILED] = "1"  # for the programs
     with ExitStack() as stack:
         sides = {
             name: Side(kind, servers, arguments.postgres, stack)

@@ -171,6 +171,7 @@ def test_batches_take_effect_together_or_not_at_all(cluster: Cluster) -> None:
     assert counts(cluster) == [1, 1, 1]
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "scenario"),

@@ -547,6 +547,7 @@ def test_a_leader_without_the_machine_returns_the_batches(cluster: Cluster) -> N
     assert len(RUNS) == 200
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "scenario"),
@@ -567,6 +568,7 @@ def test_a_scenario_catches_its_bug(
         scenario(cluster)
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 def test_a_scenario_catches_a_write_that_hangs_every_leader() -> None:
     with pytest.raises((AssertionError, RaftException)), named("hung-write-runs-again").apply():

@@ -142,6 +142,7 @@ def test_reads_see_a_write_that_only_a_follower_has_committed(level: str) -> Non
     read_behind_a_followers_write(level)
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 @pytest.mark.parametrize("bug", ["lease-behind-delegate", "read-behind-follower"])
 def test_a_scenario_catches_a_read_behind_a_follower(bug: str) -> None:

@@ -32,6 +32,7 @@ def driver_of(node):
     return node.child.main._node._driver
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("is_swallowed", [False, True])
 def test_an_entry_whose_turn_failed_is_never_acknowledged(is_swallowed):
     with Cluster(heartbeat_ms=10) as cluster:
@@ -58,6 +59,7 @@ def test_an_error_while_a_waiter_is_answered_reaches_the_loop():
             reply.result()
 
 
+@pytest.mark.from_source
 def test_a_snapshot_is_sent_although_its_size_could_not_be_read_once():
     with Cluster(tail_entries=0) as cluster:
         leader, laggard = cluster.leader(), cluster.follower()
@@ -81,6 +83,7 @@ def test_the_death_of_consensus_is_noticed_behind_an_unread_message(cluster):
     cluster.wait_ready()
 
 
+@pytest.mark.from_source
 def test_consensus_is_not_restarted_after_a_fatal_error_whose_message_was_lost(cluster):
     node = cluster.follower()
     node.may_fail, node.child.transport.write = True, lambda data: None
@@ -88,6 +91,7 @@ def test_consensus_is_not_restarted_after_a_fatal_error_whose_message_was_lost(c
     assert "the consensus process has failed" in cluster.run_until(lambda: node.fatal)
 
 
+@pytest.mark.from_source
 def test_an_entry_that_fails_during_a_shutdown_is_the_last_one_applied(cluster):
     node, client = cluster.follower(), cluster.client()
     node.service.all_stop = True  # it goes on applying while the others write
@@ -101,6 +105,7 @@ def test_an_entry_that_fails_during_a_shutdown_is_the_last_one_applied(cluster):
     assert "applying the log failed" in node.log and "b" not in node.host.data
 
 
+@pytest.mark.from_source
 def test_a_client_is_disconnected_if_its_command_fails_after_blocking_it(cluster, monkeypatch):
     def fail(connection):
         monkeypatch.undo()
@@ -113,6 +118,7 @@ def test_a_client_is_disconnected_if_its_command_fails_after_blocking_it(cluster
     cluster.run_until(lambda: client.is_closed)
 
 
+@pytest.mark.from_source
 def test_a_node_stops_at_once_if_a_command_is_left_half_queued(cluster, monkeypatch):
     def fail(proposer, batch):
         monkeypatch.undo()

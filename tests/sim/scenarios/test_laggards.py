@@ -38,6 +38,7 @@ def assert_catches_up(cluster: Cluster, node: Node, snapshots: int) -> None:
     assert sum(each.log.count(SENDING) for each in cluster.nodes) == snapshots
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("missed, snapshots", [(TAIL_ENTRIES - 10, 0), (2 * TAIL_ENTRIES, 1)])
 def test_a_dead_node_catches_up_from_the_tail_or_else_from_a_snapshot(
     cluster: Cluster, missed: int, snapshots: int
@@ -53,6 +54,7 @@ def test_a_dead_node_catches_up_from_the_tail_or_else_from_a_snapshot(
     assert_catches_up(cluster, cluster.start(late), snapshots)
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 def test_the_leader_keeps_more_than_the_tail_for_a_paused_node(cluster: Cluster) -> None:
     """Its link is up, so it will resume where it stopped. A dead node might never come back."""
@@ -67,6 +69,7 @@ def test_the_leader_keeps_more_than_the_tail_for_a_paused_node(cluster: Cluster)
     assert_catches_up(cluster, late, snapshots=0)
 
 
+@pytest.mark.from_source
 def test_a_damaged_snapshot_is_replaced_before_a_node_gets_it(cluster: Cluster) -> None:
     late, leader = cluster.follower(), cluster.leader()
     cluster.kill(late)
@@ -105,6 +108,7 @@ def test_old_entries_leave_memory_and_still_reach_a_laggard(cluster: Cluster) ->
     assert_catches_up(cluster, cluster.start(late), snapshots=0)
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 def test_a_snapshot_that_is_offered_needlessly_does_not_hold_up_the_next(cluster: Cluster) -> None:
     """A stalled node's request for a snapshot may cross the one that it gets anyway."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import make_dataclass
 
+import pytest
+
 from pyraft_fast import read, write
 from tests.sim.cluster import Cluster
 from tests.sim.patches import slow_loads
@@ -40,6 +42,7 @@ def test_a_field_returns_after_a_rollback_while_a_leader_is_elected(monkeypatch)
         assert {cluster.client(node).call("m.count") for node in cluster.nodes} == {100}
 
 
+@pytest.mark.from_source
 def test_a_node_says_that_it_has_no_room_for_the_snapshot() -> None:
     with Cluster(tail_entries=0) as cluster:
         cluster.kill(node := cluster.follower())

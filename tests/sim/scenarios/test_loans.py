@@ -356,6 +356,7 @@ def test_histories_are_linearizable_when_a_holder_fails(cluster: Cluster, fault:
         node.start()  # unless it runs
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "scenario"),
@@ -380,6 +381,7 @@ def test_a_scenario_catches_its_bug(
         scenario(cluster)
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 def test_a_scenario_catches_a_lender_that_elects_itself_at_once() -> None:
     with pytest.raises(Broken), named("lender-alone-at-once").apply():

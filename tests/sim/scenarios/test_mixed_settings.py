@@ -9,6 +9,8 @@ from tests.sim.cluster import Cluster, Node
 from tests.support.samples import sample
 from tests.unit.raft.invariants import Broken, require
 
+pytestmark = pytest.mark.from_source
+
 SHORT, LONG = (300, 600), (3000, 6000)
 
 

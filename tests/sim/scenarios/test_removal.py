@@ -120,6 +120,7 @@ def test_a_silent_member_stays_while_nothing_replaces_it() -> None:
         assert cluster.leader().voters == ["1", "2", "3"]
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 def test_the_simulator_catches_a_removal_without_a_replacement() -> None:
     with pytest.raises(Broken, match="a removal leaves"), named("replaced-while-thin").apply():

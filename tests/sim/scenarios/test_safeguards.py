@@ -170,11 +170,13 @@ STORIES: dict[str, tuple[Callable[[], None], str]] = {  # by bug, with the rule 
 }
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("story", dict.fromkeys(story for story, _ in STORIES.values()))
 def test_the_product_is_safe_when(story: Callable[[], None]) -> None:
     story()
 
 
+@pytest.mark.from_source
 @pytest.mark.long
 @pytest.mark.parametrize("bug", STORIES)
 def test_a_scenario_catches_its_bug(bug: str) -> None:

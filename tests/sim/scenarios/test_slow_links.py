@@ -46,6 +46,7 @@ def joining():
         yield cluster
 
 
+@pytest.mark.from_source
 def test_a_transfer_shows_its_progress_and_outlasts_newer_snapshots(joining):
     (old, new), client = joining.nodes, joining.client()
     for _ in range(6):
@@ -73,6 +74,7 @@ def test_a_node_that_joins_by_log_shows_the_time_left():
         assert re.search(progress, new.info["unready"])
 
 
+@pytest.mark.from_source
 def test_a_transfer_whose_log_is_gone_ends_at_once_with_a_warning(joining):
     old, client = joining.nodes[0], joining.client()
     with pytest.MonkeyPatch.context() as patch:

@@ -45,6 +45,7 @@ def test_a_failover_loses_no_message_and_keeps_the_order(cluster: Cluster) -> No
     assert cluster.client().call("get", "n") == "100"
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("has_bug", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_a_node_without_a_leader_delivers_what_it_still_applies(has_bug: bool) -> None:
     bug = named("messages-need-a-leader").apply() if has_bug else nullcontext()

@@ -177,6 +177,7 @@ def test_a_job_that_arrives_in_the_last_moment_is_answered_or_stays(ending: str)
         assert outcomes == {True, False}
 
 
+@pytest.mark.from_source
 def test_a_client_that_was_refused_and_left_does_not_hold_up_the_next(cluster, monkeypatch):
     node = cluster.follower()
     first, calls = cluster.client(node), node.service.front.calls

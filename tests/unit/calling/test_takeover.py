@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import threading
 
+import pytest
+
 from pyraft_fast import Node
 from pyraft_fast._server.apply.applier import Applier
 from tests.e2e.cluster import WAIT_SECONDS, free_port
 from tests.unit.client.ways import second_worker
+
+pytestmark = pytest.mark.from_source
 
 
 def test_a_worker_that_stops_does_not_finish_loading_the_data(tmp_path, monkeypatch):

@@ -234,6 +234,7 @@ def test_random_commands_stay_inside_their_bounds(node: FakeNode) -> None:
     assert sorted(node.run("srandmember", "s", "2")) != node.run("srandmember", "none", "2") == []
 
 
+@pytest.mark.from_source
 def test_values_past_the_bulk_limit_are_refused(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

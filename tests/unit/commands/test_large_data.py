@@ -172,6 +172,7 @@ def test_random_fields_are_the_same_on_all_nodes_whatever_their_gaps() -> None:
         assert gapped.run("hrandfield", "h", count) == compact.run("hrandfield", "h", count)
 
 
+@pytest.mark.from_source
 @pytest.mark.skipif(not layouts_hold, reason="the plain way takes a pass")
 def test_a_plain_read_draws_fields_evenly_without_a_pass(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch

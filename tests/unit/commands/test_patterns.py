@@ -74,6 +74,7 @@ def test_patterns_find_what_they_find_in_lua(node: FakeNode, seed: int) -> None:
         ]
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize(
     "search",
     [

@@ -13,6 +13,8 @@ from pyraft_fast._limits import MIB
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, at_level, reloaded
 
+pytestmark = pytest.mark.from_source
+
 BASE = 100_000
 SPIN = " while true do end"
 IDS = [str(number) for number in range(3000)]

@@ -111,6 +111,7 @@ def test_no_value_ends_the_process(expression: str, trouble: str) -> None:
         NEW.run("eval", f"{setup} return {expression}", "0")
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("encode", ["cjson.encode", "cmsgpack.pack"])
 def test_encoding_stops_at_the_limits_of_a_script(encode: str, monkeypatch) -> None:
     def encode_tree(node: FakeNode) -> None:

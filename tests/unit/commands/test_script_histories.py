@@ -16,6 +16,8 @@ from tests import ROOT
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import at_level, shown
 
+pytestmark = pytest.mark.from_source
+
 SEEDS = range(60)
 NAMES = ["name", "street", "city", "zip", "country", "phone", "mail", "company", "title", "notes"]
 START = """

@@ -61,6 +61,7 @@ redis.register_function('late', function() redis.register_function('x', type) en
 """
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize(("images_bytes_max", "loads"), [(8 * MIB, 1), (0, 4)])
 def test_each_call_finds_its_library_as_it_was_loaded(
     images_bytes_max: int, loads: int, monkeypatch, caplog

@@ -13,6 +13,8 @@ from pyraft_fast.errors import CommandError, ReplyError
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, at_level
 
+pytestmark = pytest.mark.from_source
+
 STEPS = 500_000
 SETUP = "local s, t = ARGV[1], {} for n = 1, 5000 do t[n] = n end "
 SLOW = """

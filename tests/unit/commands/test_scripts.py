@@ -285,6 +285,7 @@ def test_scripts_come_with_a_snapshot(node: FakeNode) -> None:
     assert other.run("evalsha", sha, "1", "lock", "mine") == 1
 
 
+@pytest.mark.from_source
 def test_the_oldest_scripts_make_room(node: FakeNode, monkeypatch) -> None:
     monkeypatch.setattr(scripts, "SCRIPTS_BYTES_MAX", 25)
     first, second, third = (node.run("script", "load", f"return {n}{n}") for n in (1, 2, 3))
@@ -293,6 +294,7 @@ def test_the_oldest_scripts_make_room(node: FakeNode, monkeypatch) -> None:
         node.run("script", "load", "--" + 28 * "x")
 
 
+@pytest.mark.from_source
 @pytest.mark.usefixtures("any_level")
 def test_a_script_that_does_not_end_is_ended(node: FakeNode, monkeypatch) -> None:
     """The script cannot catch this with pcall, and its earlier writes make no difference."""
@@ -307,6 +309,7 @@ def test_a_script_that_does_not_end_is_ended(node: FakeNode, monkeypatch) -> Non
     assert node.run("eval", "return 1", "0") == 1
 
 
+@pytest.mark.from_source
 @pytest.mark.usefixtures("any_level")
 def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypatch) -> None:
     """A script that needs more memory than the shared interpreter has gets its own interpreter.
@@ -352,6 +355,7 @@ def test_no_script_ends_its_process(node: FakeNode, script: str, trouble: str) -
     assert node.run("eval", long, "0", "a?" * 10_000) == 3
 
 
+@pytest.mark.from_source
 @pytest.mark.usefixtures("any_level")
 def test_a_text_is_compiled_alike_whatever_ran_before(node: FakeNode, monkeypatch) -> None:
     monkeypatch.setattr(old_scripts, "SHARED_BYTES_MAX", 2 * MIB)

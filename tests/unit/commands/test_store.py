@@ -345,6 +345,7 @@ def test_hash_randomisation_decides_nothing() -> None:
     assert outputs[0] == outputs[1]
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("level", [1, 2])
 def test_keys_that_expire_together_are_removed_a_few_at_a_time(
     monkeypatch: pytest.MonkeyPatch, level: int
@@ -377,6 +378,7 @@ def test_keys_that_expire_together_are_removed_a_few_at_a_time(
     assert set(one.data) == {key for key, deadline in deadlines.items() if deadline > 200}
 
 
+@pytest.mark.from_source
 def test_a_program_finds_no_due_keys_that_came_from_another_database(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -11,6 +11,8 @@ import pytest
 from pyraft_fast._consensus.clock import ClusterClock
 from pyraft_fast._ipc.system import System
 
+pytestmark = pytest.mark.from_source
+
 
 class Machine:
     """A machine's clocks, and the time that was last reported."""

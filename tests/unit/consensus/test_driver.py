@@ -36,6 +36,8 @@ from tests.unit.raft.single import (
     raft_of,
 )
 
+pytestmark = pytest.mark.from_source
+
 
 def test_a_turn_takes_what_lies_in_the_mailbox(tmp_path: Path) -> None:
     async def main() -> None:

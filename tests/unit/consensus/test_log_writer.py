@@ -104,6 +104,7 @@ def no_timers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "SYNC_SECONDS", 600.0)
 
 
+@pytest.mark.from_source
 def test_writes_queued_behind_a_sync_become_one_group(no_timers: None) -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.gate.clear()
@@ -125,6 +126,7 @@ def test_writes_queued_behind_a_sync_become_one_group(no_timers: None) -> None:
     ]
 
 
+@pytest.mark.from_source
 def test_a_replaced_tail_is_written_apart_and_calls_stand_between(no_timers: None) -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.gate.clear()
@@ -151,6 +153,7 @@ def test_a_replaced_tail_is_written_apart_and_calls_stand_between(no_timers: Non
     ]
 
 
+@pytest.mark.from_source
 def test_without_syncs_a_new_vote_is_synced_all_the_same() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         for term, index in ((1, 1), (1, 2), (2, 3)):
@@ -162,6 +165,7 @@ def test_without_syncs_a_new_vote_is_synced_all_the_same() -> None:
     assert kinds[:5] == ["append", "sync", "append", "append", "sync"]
 
 
+@pytest.mark.from_source
 def test_an_idle_log_is_sealed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "REST_SECONDS", 0.01)
 
@@ -178,6 +182,7 @@ def test_an_idle_log_is_sealed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     assert wal.calls == []
 
 
+@pytest.mark.from_source
 def test_once_a_second_is_synced_under_load_and_at_rest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "REST_SECONDS", 0.01)
     clock = SimpleNamespace(seconds=0.0)
@@ -197,6 +202,7 @@ def test_once_a_second_is_synced_under_load_and_at_rest(monkeypatch: pytest.Monk
     run(test, EVERYSEC)
 
 
+@pytest.mark.from_source
 def test_stop_carries_out_what_was_handed_over() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.gate.clear()
@@ -220,6 +226,7 @@ def test_stop_carries_out_what_was_handed_over() -> None:
     ]
 
 
+@pytest.mark.from_source
 def test_a_disk_that_hangs_does_not_hold_up_the_end() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.gate.clear()
@@ -341,6 +348,7 @@ class TimedWalWriter:
         return self.took_us
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("fsync", [ALWAYS, EVERYSEC, NEVER])
 def test_the_loop_writes_while_the_disk_is_quick(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fsync: str, no_timers: None
@@ -382,6 +390,7 @@ def test_the_loop_writes_while_the_disk_is_quick(
     wal.close()
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("by_loop", [False, True])
 def test_a_write_that_fails_ends_the_log(tmp_path: Path, by_loop: bool) -> None:
     async def main() -> None:
@@ -405,6 +414,7 @@ def test_a_write_that_fails_ends_the_log(tmp_path: Path, by_loop: bool) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("is_heard", [True, False])
 def test_nothing_is_written_behind_a_group_that_was_lost(tmp_path: Path, is_heard: bool) -> None:
     """Otherwise the log could hold the end of a replaced tail without its beginning."""
@@ -453,6 +463,7 @@ class FullWal(FakeWal):
         self.calls.append(("compact", keep_from))
 
 
+@pytest.mark.from_source
 def test_a_full_disk_is_waited_for_and_only_old_log_goes_meanwhile() -> None:
     """A vote is synced in every mode, however many attempts it takes."""
     wal = FullWal()
@@ -479,6 +490,7 @@ def test_a_full_disk_is_waited_for_and_only_old_log_goes_meanwhile() -> None:
     assert wal.calls == [("compact", 7), ("append", 2, b"1", b"2", b"3"), ("sync",)]
 
 
+@pytest.mark.from_source
 def test_a_full_disk_stops_the_writer_with_the_chosen_error() -> None:
     wal = FullWal()
 
@@ -498,6 +510,7 @@ def test_a_full_disk_stops_the_writer_with_the_chosen_error() -> None:
     assert wal.calls == [], "nothing is written behind what was lost"
 
 
+@pytest.mark.from_source
 def test_an_error_is_reported_and_no_write_is_confirmed() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.broken = True

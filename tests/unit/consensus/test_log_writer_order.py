@@ -33,6 +33,8 @@ from pyraft_fast._native._wire import HardState
 from tests.support.samples import IS_LONG
 from tests.unit.consensus.lone_driver import job_of
 
+pytestmark = pytest.mark.from_source
+
 SEEDS = int(os.environ.get("PYRAFT_FAST_LOG_SEEDS", "16" if IS_LONG else "8"))
 JOBS = 60
 SEGMENT_BYTES = 1 << 14

@@ -5,10 +5,14 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN, Transfers
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._raft.raft import Raft
 from tests.unit.raft.single import lead, obey, raft_of, tick
+
+pytestmark = pytest.mark.from_source
 
 
 class Scene:

@@ -11,6 +11,8 @@ from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import Entry, entry_of
 from pyraft_fast.errors import InvariantError
 
+pytestmark = pytest.mark.from_source
+
 OWN = 9  # this node's incarnation
 
 

@@ -9,10 +9,14 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import MagicMock
 
+import pytest
+
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotOffer
 from pyraft_fast._storage.snapshot import snapshot_path
 from tests.unit.consensus.lone_driver import Bench, leading, until
 from tests.unit.raft.single import members
+
+pytestmark = pytest.mark.from_source
 
 
 def with_driver(folder: Path, test: Callable[[Bench], Any]) -> None:

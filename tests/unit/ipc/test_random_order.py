@@ -14,6 +14,8 @@ from pyraft_fast._server.snapshots import loader
 from tests.support.samples import IS_LONG
 from tests.unit.ipc.world import World
 
+pytestmark = pytest.mark.from_source
+
 SEEDS = int(os.environ.get("PYRAFT_FAST_LINK_SEEDS", "100" if IS_LONG else "25"))
 FIRST = int(os.environ.get("PYRAFT_FAST_LINK_FIRST", "1"))
 PER_TEST = max(SEEDS // 20, 1)

@@ -43,6 +43,7 @@ def test_only_level_4_decodes_lax_json() -> None:
         assert at_level(4).ask(*call) in (1, "\t", b"\t")
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize(
     ("body", "turns"),
     [("cjson.new()", "414"), ("redis.pcall('zrank','z','a','withscore')", "809")],

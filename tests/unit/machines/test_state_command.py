@@ -105,6 +105,7 @@ def test_models_containers_and_fields_without_annotation_are_shown() -> None:
     assert (fields["guests"]["items"], fields["count"]["value"]) == ([["ada", 1]], 1)
 
 
+@pytest.mark.from_source
 def test_a_late_page_does_not_walk_the_earlier_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     with Cluster(Hotel, nodes=1) as cluster:
         for guest in "abcd":

@@ -91,6 +91,7 @@ def test_the_first_entry_of_a_term_is_taken_all_the_same() -> None:
     assert propose(raft)
 
 
+@pytest.mark.from_source
 def test_the_number_of_entries_is_bounded_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(state_module, "UNCOMMITTED_ENTRIES_MAX", 10)
     raft = ready(CONFIG)
@@ -102,6 +103,7 @@ def test_the_number_of_entries_is_bounded_too(monkeypatch: pytest.MonkeyPatch) -
     assert propose(raft)
 
 
+@pytest.mark.from_source
 def test_uncommitted_entries_stay_in_memory_and_are_counted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

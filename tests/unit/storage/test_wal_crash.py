@@ -349,6 +349,7 @@ CAUGHT_BY = {
 }
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("function", syncs.syncing("_consensus.log.wal:"))
 def test_no_sync_can_be_removed(function: str) -> None:
     syncs.check_needed(function, CAUGHT_BY[function])

@@ -197,6 +197,7 @@ def test_duplicates_from_before_a_unique_index_can_still_be_edited() -> None:
         run(lambda m: m.t.update(c=User(email="x")))
 
 
+@pytest.mark.from_source
 def test_an_index_covers_the_elements_of_a_list(monkeypatch: pytest.MonkeyPatch) -> None:
     def found(m: Any) -> Any:
         return m.by_tag.keys("red", "red"), m.by_tag.count(), m.by_item.keys("pen", "pen")

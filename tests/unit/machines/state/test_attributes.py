@@ -186,6 +186,7 @@ def test_threads_may_use_a_class_for_the_first_time_together() -> None:
         sys.setswitchinterval(interval)
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("call", ["write", "dry_run"])
 def test_a_command_whose_end_fails_leaves_nothing_to_the_next(
     call: str, monkeypatch: pytest.MonkeyPatch

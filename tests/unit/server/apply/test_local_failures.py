@@ -39,6 +39,7 @@ def test_built_in_commands_open_no_file_and_import_nothing() -> None:
     assert done.returncode == 0, done.stderr.decode()
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("prefix", ["", "RAFT.ONCE session 1 2000000 "])
 @pytest.mark.parametrize("error", [OSError(24, "Too many open files"), ImportError("lua")])
 def test_a_node_stops_when_the_system_fails_a_built_in_write(

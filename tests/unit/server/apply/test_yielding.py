@@ -13,6 +13,8 @@ from pyraft_fast._server.apply.applier import RUN_SECONDS, Applier
 from pyraft_fast._server.digests.running_digest import ALL, SAMPLED, Track
 from pyraft_fast._server.dispatch.command_stats import Stopwatch
 
+pytestmark = pytest.mark.from_source
+
 
 class Processor:
     """A fake clock and CPU. `away` is how long each yield lasts."""

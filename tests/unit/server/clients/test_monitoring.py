@@ -98,6 +98,7 @@ def test_one_run_in_64_is_timed_after_the_first_64() -> None:
     assert stats.times.count == 64 + 640
 
 
+@pytest.mark.from_source
 def test_every_long_run_is_counted_at_once_and_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
     stopwatch, stats = Stopwatch(), CommandStats()
     stopwatch.since = now = 1

@@ -258,7 +258,7 @@ def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
             -1,
             proposer.flow.unsent_max,
         )  # an empty queue is still too long
-        node.in_loop(lambda: setattr(proposer, "full", True))
+        node.in_loop(lambda: setattr(proposer.flow, "is_full", True))
         client.send("EXEC")
         eventually(lambda: service(node).front.held)
 

@@ -31,6 +31,8 @@ from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
 from tests.unit.server.fake_peers import of_three, receive
 
+pytestmark = pytest.mark.from_source
+
 OUTSIDE = {"fee": 1}  # stands for a setting of the node
 LARGE = 1000
 

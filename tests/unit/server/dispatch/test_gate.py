@@ -92,6 +92,7 @@ CALLERS = {
 }
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("is_barred", [False, True])
 @pytest.mark.parametrize("caller", CALLERS)
 def test_a_new_check_applies_to_every_caller(node, taboo, caller, is_barred):
@@ -102,6 +103,7 @@ def test_a_new_check_applies_to_every_caller(node, taboo, caller, is_barred):
     assert not (is_barred and node.data)
 
 
+@pytest.mark.from_source
 def test_queued_and_waiting_commands_pass_the_gate_again(node, taboo):
     with node.client() as queued, node.client() as waiting:
         assert queued.ask("rpush from job", "multi", "set key 1") == [1, "OK", "QUEUED"]

@@ -286,6 +286,7 @@ def test_in_process_commands_without_an_answer_have_a_bound(
         assert service(node).front.calls.count == 0
 
 
+@pytest.mark.from_source
 def test_an_exception_in_a_callback_stops_the_node_before_it_proposes_again(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         assert client.ask("SET a 1") == "OK"

@@ -22,6 +22,7 @@ from tests.support.turn_digest import SEEDS, lower, play
 from tests.support.turn_world import LOW_BOUNDS, ME, START, World
 
 
+@pytest.mark.from_source
 def test_compiled_modules_behave_like_their_sources() -> None:
     code = (
         "from pyraft_fast._server.clients import connection\n"
@@ -29,7 +30,7 @@ def test_compiled_modules_behave_like_their_sources() -> None:
         "from tests.support.turn_digest import SEEDS, play\n"
         "for seed in range(SEEDS): print(play(seed))"
     )
-    env = {**os.environ, tests.COMPILED: "1"}
+    env = {**os.environ, tests.SOURCES: "0"}
     done = subprocess.run(
         [sys.executable, "-c", code], cwd=ROOT, env=env, capture_output=True, text=True
     )

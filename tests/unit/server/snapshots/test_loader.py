@@ -76,6 +76,7 @@ def install(node: FakeNode, file: str, *before: list[str]) -> None:
     node.in_loop(come)
 
 
+@pytest.mark.from_source
 def test_keys_keep_their_order_and_deadlines(tmp_path: Path, may_end: threading.Event) -> None:
     """Strings without a deadline are loaded in bulk, and other keys one by one."""
     path, due = str(tmp_path / f"raft_1_1_{INDEX}.dat"), 2**45
@@ -90,6 +91,7 @@ def test_keys_keep_their_order_and_deadlines(tmp_path: Path, may_end: threading.
         assert node.store.deadlines == {key: due for key, *_, deadline in items if deadline}
 
 
+@pytest.mark.from_source
 def test_no_snapshot_is_written_of_half_loaded_data(
     tmp_path: Path, file: str, may_end: threading.Event
 ) -> None:
@@ -101,6 +103,7 @@ def test_no_snapshot_is_written_of_half_loaded_data(
         assert len(node.data) == 2000
 
 
+@pytest.mark.from_source
 def test_a_load_is_given_up_for_the_snapshot_of_a_restarted_consensus_process(
     tmp_path: Path, file: str, may_end: threading.Event
 ) -> None:
@@ -161,6 +164,7 @@ def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_i
         assert node.in_loop(lambda: service(node).shard.applier.commands) == 3
 
 
+@pytest.mark.from_source
 def test_a_node_that_fails_while_it_loads_serves_nothing_when_it_has(
     tmp_path: Path, file: str, may_end: threading.Event
 ) -> None:
@@ -173,6 +177,7 @@ def test_a_node_that_fails_while_it_loads_serves_nothing_when_it_has(
         assert node.failures == [("the log is damaged", 3)]
 
 
+@pytest.mark.from_source
 def test_a_load_does_not_hold_up_a_read_for_its_whole_duration(
     tmp_path: Path, file: str, may_end: threading.Event
 ) -> None:

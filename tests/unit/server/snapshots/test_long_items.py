@@ -55,6 +55,7 @@ def shown(store: Any) -> list[Any]:
     return [(key, type(value), digest(value), repr(value)) for key, value in store.data.items()]
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("in_parts", [False, True])
 @pytest.mark.parametrize("name", MAKERS)
 def test_a_long_value_takes_many_steps_and_comes_back(
