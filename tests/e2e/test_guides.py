@@ -125,9 +125,8 @@ def test_a_handler_is_rolled_out_and_back_as_its_page_says(tmp_path: Path) -> No
     cluster = Cluster(tmp_path, 3, [str(program)])
 
     def version_in_force() -> int:
-        client.command("DEL", "ranking")
         assert client.command("VISIT", "home") == next(counts)
-        return 1 + client.command("EXISTS", "ranking")
+        return round(client.command("TTL", "home") / 3600)
 
     try:
         with Client([node.addr for node in cluster.start().nodes]) as client:
