@@ -21,7 +21,6 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, Final, TypeVar
 
-from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import StartError
 
 T = TypeVar("T")
@@ -115,25 +114,6 @@ def _run_without_hub(function: Callable[[], object]) -> None:
         function()
     finally:
         _ours.discard(ident)
-
-
-def start_ticker(function: Callable[[], bool], seconds: float) -> None:
-    """Call a function regularly in a thread until it returns False. Not under gevent."""
-
-    def run() -> None:
-        has_failed = False
-        while True:
-            try:
-                if not function():
-                    return
-            except Exception:  # its owner believes that this thread runs, and starts no other
-                if not has_failed:
-                    get_logger(__name__).exception("a timer failed: %r", function)
-                has_failed = True
-            time.sleep(seconds)
-
-    if not has_greenlets():
-        start_thread(run, "pyraft-ticker")
 
 
 def join_thread(thread: threading.Thread) -> None:

@@ -18,7 +18,6 @@ from typing import Final, NoReturn
 
 from pyraft_fast._ipc import spawn
 from pyraft_fast._ipc.call_mark import Memory, map_mark
-from pyraft_fast._ipc.os_threads import start_ticker
 from pyraft_fast._ipc.sandbox import Sandbox
 from pyraft_fast._limits import MIB
 from pyraft_fast._native import _system
@@ -63,7 +62,6 @@ class System:
     start_child: Callable[..., spawn.Child] = spawn.start_child
     wake: Callable[[int], None] = _system.wake  # see `ring`
     clear: Callable[[int], None] = _system.clear
-    start_ticker: Callable[[Callable[[], bool], float], None] = start_ticker
     map_mark: Callable[[str, bool], Memory] = map_mark
     start_sandbox: Callable[..., Sandbox] = Sandbox
     yield_cpu: Callable[[], None] = os.sched_yield

@@ -168,7 +168,7 @@ class InProcessReplica(NodeService):
         system = ServingSystem(
             monotonic=loop.time, steady_ms=group.next_time_ms, wall_ms=group.next_time_ms,
             steady_ns=lambda: round(loop.seconds * 1e9), disk=UnsyncedDisk(),
-            start_ticker=lambda tick, seconds: None, yield_cpu=lambda: None,
+            yield_cpu=lambda: None,
             memory_bytes=lambda: 0,  # the allocators take 10 ms to walk the heap of a large suite
             map_mark=lambda path, creates: bytearray(MARK_BYTES),
             make_snapshot_writer=partial(InlineSnapshotWriter, owner),

@@ -29,7 +29,6 @@ def serving_system(process: Process, start_child: Callable[..., Any]) -> Serving
     return ServingSystem(
         **_common(process),
         start_child=start_child,
-        start_ticker=lambda function, seconds: None,  # a process has one thread
         start_sandbox=partial(SimSandbox, process),
         make_client_port=partial(SimClientPort, process),
         make_snapshot_writer=partial(SimSnapshotWriter, process),

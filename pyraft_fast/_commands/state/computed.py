@@ -135,7 +135,7 @@ class Executor:
         self.dry_run: Callable[[Callable[[Any], Any], Any], Any] = lambda run, words: run(words)
         # Runs a read that a connection has sent, which its client may take from node to node.
         self.run_read: Callable[[Any, Any], Any] = lambda run, words: run.read(words)
-        # Runs any read under its time limit; see `ReadWatchdog`.
+        # Runs any read under its time limit; see `ReadWatch`.
         self.watch_read: Callable[[Any, Any], Any] = self.run_read
 
     def remote_name(self, name: Any) -> Any:

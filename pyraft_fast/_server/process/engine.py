@@ -52,7 +52,6 @@ from pyraft_fast._server.process import forks, node_status, startup, usage
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
 from pyraft_fast._server.process.service import NodeService, WorkerPort
-from pyraft_fast._server.process.slow_handlers import SlowHandlerWatch
 from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._server.snapshots.backups import STUCK_SECONDS_MAX
 from pyraft_fast._storage.lock import lock_folder
@@ -213,7 +212,7 @@ class Engine:
     @property
     def hung(self) -> str:
         """Why the serving thread will not go on, or ""."""
-        return "" if self._service is None else self._service.shard.watchdog.hung
+        return "" if self._service is None else self._service.shard.watchdog.writes.hung
 
     def info(self) -> dict[str, Any]:
         """The fields for INFO; see `_commands.admin.info`."""
@@ -389,9 +388,8 @@ class Engine:
         run_greenlets(loop)
         self._ident = threading.get_ident()
         self._host.store.tracker.reserve(service.is_in_programs_callback)
-        slow_handlers = SlowHandlerWatch(self._host)
         try:
-            slow_handlers.start()
+            service.shard.watchdog.start()
             while not service.stopped.done():
                 try:
                     loop.run_forever()
@@ -401,7 +399,7 @@ class Engine:
             loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
             loop.run_until_complete(loop.shutdown_default_executor())
         finally:
-            slow_handlers.stop()
+            service.shard.watchdog.stop()
             asyncio.set_event_loop(None)
             loop.close()
             self._host.store.tracker.reserve(None)

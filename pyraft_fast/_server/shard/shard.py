@@ -53,6 +53,7 @@ from pyraft_fast._server.stage.call_supervisor import CallSupervisor
 from pyraft_fast._server.stage.stage import Stage
 from pyraft_fast._server.stage.takeover import Takeover
 from pyraft_fast._server.stage.watchdog import Watchdog
+from pyraft_fast._server.stage.watches import ReadWatch, WriteWatch
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CannotApply
@@ -132,10 +133,10 @@ class Shard:
             arm, owner, lambda: self.stage.wake(),
         )  # fmt: skip
         self._repair = Repair(host, loop, settings, self)
-        self.watchdog = Watchdog(host, settings, link, system, self.proposer.stage_is_busy)
+        self.watchdog = self._make_watchdog(settings, system)
         self.supervisor = CallSupervisor(
             host, settings, versions.executor, link, self.watchdog,
-            lambda: self.roles.reported.term, self.runs_replicated, system,
+            lambda: self.roles.reported.term, system,
         )  # fmt: skip
         self.stage = Stage(
             host, loop, self.applier, self.reader, self.rows.failures, state, self.availability,
@@ -149,6 +150,11 @@ class Shard:
         self.settle = self.turn.settle
         self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, arm)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
+
+    def _make_watchdog(self, settings: Settings, system: System) -> Watchdog:
+        writes = WriteWatch(self._host, self.link, system, self.proposer.stage_is_busy)
+        reads = ReadWatch(settings, self.versions.executor, self.runs_replicated)
+        return Watchdog(self._host, settings, system, writes, reads)
 
     def runs_replicated(self) -> bool:
         """Whether a replicated command is running, rather than a read on this node alone."""

@@ -2,7 +2,7 @@ cimport cython
 
 from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._system cimport CallMark
-from pyraft_fast._server.stage.read_watchdog cimport ReadWatchdog
+from pyraft_fast._server.stage.watches cimport ReadWatch, WriteWatch
 
 cdef object packb, crc32
 cdef unsigned int READ_LIMIT_MS
@@ -10,9 +10,10 @@ cdef unsigned int READ_LIMIT_MS
 
 @cython.final
 cdef class CallSupervisor:
-    cdef public object watchdog, suspects, trials, term
+    cdef public object suspects, trials, term
     cdef object _host, _settings, _link, _system, _reads, _run_call
-    cdef ReadWatchdog _read_watchdog
+    cdef ReadWatch _read_watch
+    cdef WriteWatch _write_watch
     cdef CallMark _mark
     cdef unsigned long long _serial
     cdef unsigned int _limit_ms

@@ -5,7 +5,7 @@ interrupts it. If it costs its node, the others hear of it from that node's cons
 test it in a forked child first (`suspects`, `trials`). If that child dies or hangs too, the call
 fails with an error that no client retries. Otherwise the node runs it.
 
-A read is marked too; see `read_suspects`. It has its own `read_watchdog`.
+A read is marked and watched too; see `read_suspects`.
 
 These guards are for mistakes and retries. Commands are trusted code, so one that signals its
 process, or leaves a thread behind to end it, can do so on each leader in turn. Calls that begin on
@@ -35,7 +35,6 @@ from pyraft_fast._native._system import MARK_BYTES, CallMark, report_crashes
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.stage.read_suspects import ReadSuspects
-from pyraft_fast._server.stage.read_watchdog import ReadWatchdog
 from pyraft_fast._server.stage.suspects import (
     GUILTY_COMMAND_SECONDS,
     QUICK_MS_MAX,
@@ -46,7 +45,8 @@ from pyraft_fast._server.stage.suspects import (
 )
 from pyraft_fast._server.stage.takeover import BUSY
 from pyraft_fast._server.stage.trials import Trials
-from pyraft_fast._server.stage.watchdog import Watchdog, where
+from pyraft_fast._server.stage.watchdog import Watchdog
+from pyraft_fast._server.stage.watches import where
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 
@@ -65,14 +65,17 @@ class CallSupervisor:
 
     def __init__(
         self, host: Host, settings: Settings, executor: Executor, link: Link, watchdog: Watchdog,
-        term: Callable[[], int], is_replicated: Callable[[], bool], system: System,
+        term: Callable[[], int], system: System,
     ) -> None:  # fmt: skip
         self._host, self._settings, self._executor = host, settings, executor
-        self._link, self._system, self.watchdog, self.term = link, system, watchdog, term
+        self._link = link
+        self._system = system
+        self.term = term
         self.suspects = Suspects(system.monotonic, term)
         self.trials = Trials(settings, executor, self.suspects, system, self._convict)
         self._reads = ReadSuspects(self.suspects, system, self._announce)
-        self._read_watchdog = ReadWatchdog(host, settings, executor, system, is_replicated)
+        self._read_watch = watchdog.reads
+        self._write_watch = watchdog.writes
         self._mark = CallMark(bytearray(MARK_BYTES))
         self._serial = 0
         self._names: dict[str, str] = {}
@@ -83,7 +86,7 @@ class CallSupervisor:
         self._is_forked = False  # by the write that is running
         self._run_call = executor.run
         executor.dry_run, executor.run_read = self._dry_run, self._run_read
-        executor.watch_read = getattr(self._read_watchdog, "run")  # noqa: B009 - a cpdef method
+        executor.watch_read = getattr(self._read_watch, "run")  # noqa: B009 - a cpdef method
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""
@@ -116,13 +119,13 @@ class CallSupervisor:
 
     def forked(self) -> None:
         """A write's child must end with that write, or it would go on as a copy of the node."""
-        self._is_forked = bool(self.watchdog.command)
+        self._is_forked = bool(self._write_watch.command)
 
     def shutdown_asked(self) -> None:
         """A write that stops its node counts as a crash, or a timer would stop each next leader."""
         if os.getpid() != self._pid:  # in a child, whose parent is the node
             os._exit(1)
-        if self.watchdog.command:
+        if self._write_watch.command:
             _, call = read_mark(self._mark)
             self.suspects.convict(CallId.of(call), is_endless=False)
             self._announce()
@@ -175,7 +178,7 @@ class CallSupervisor:
 
     def begin(self, goes_on: bool) -> None:
         """Some calls follow, and then `end`. With `goes_on`, they are the rest of a batch."""
-        self.watchdog.begin(True, goes_on)
+        self._write_watch.begin(True, goes_on)
         self._watch()
 
     def _watch(self) -> None:
@@ -188,7 +191,7 @@ class CallSupervisor:
         report_crashes(None)
         self._cancel_fatal_alarm()
         self.trials.close_spare()
-        self.watchdog.end()
+        self._write_watch.end()
 
     def _cancel_fatal_alarm(self) -> None:
         """Cancel a leftover alarm without a handler, which would end each leader in turn."""
@@ -230,7 +233,7 @@ class CallSupervisor:
         suspects, began = self.suspects, self._system.monotonic()
         if suspects.known and (suspects.node_stuck_in(call_id) or suspects.limit_of(call_id, 0)):
             return NotImplemented
-        self.watchdog.begin(False)
+        self._write_watch.begin(False)
         self._watch()
         try:
             return self._run_here(call_id.command, call_id.checksum, run, words, None)
@@ -246,18 +249,18 @@ class CallSupervisor:
 
     def _run_read(self, run: Any, words: list[Any]) -> Any:
         """Run a read, or a write's validators. Raises if that call has cost another node."""
-        if self.watchdog.command:  # inside a write, whose mark must stay
+        if self._write_watch.command:  # inside a write, whose mark must stay
             return run.read(words)
         try:
             checksum = crc32(packb(words[1:]))
         except CommandError:  # Python objects, which no client has sent
-            return self._read_watchdog.run(run, words)
+            return self._read_watch.run(run, words)
         if self._reads.stuck or self._reads.fatal or self.suspects.known:
             self._reads.check(CallId(run.name, checksum), run.read, words)
         self._serial += 1
         self._mark.set(self._serial, run.name, checksum, READ_LIMIT_MS)
         try:
-            return self._read_watchdog.run(run, words)
+            return self._read_watch.run(run, words)
         finally:
             self._mark.clear()
 
@@ -288,26 +291,26 @@ class CallSupervisor:
 
         A dry run takes no `failure`.
         """
-        watchdog = self.watchdog
+        watch = self._write_watch
         self._serial += 1
         self._mark.set(self._serial, command, checksum, self._limit_ms)
-        watchdog.command = command
+        watch.command = command
         try:
             result = run(words) if failure is None else run(words, failure)
-            if watchdog.is_interrupting:  # a bare `except:` has swallowed it, and some of the work
+            if watch.is_interrupting:  # a bare `except:` has swallowed it, and some of the work
                 raise Interrupted
             return result
         finally:
             if self._is_forked:
                 os._exit(1)
-            watchdog.command = ""
+            watch.command = ""
             self._mark.clear()
-            if watchdog.is_interrupting:
-                watchdog.disarm()
+            if watch.is_interrupting:
+                watch.disarm()
 
     def _interrupted(self, call_id: CallId, error: Interrupted) -> CommandError:
         self._mark.clear()  # it may have struck in the `finally` above
-        self.watchdog.disarm()
+        self._write_watch.disarm()
         line = where(traceback.walk_tb(error.__traceback__))
         seconds = self._settings.write_seconds_max
         return self._convict(call_id, True, f"was interrupted after {seconds} s{line}")

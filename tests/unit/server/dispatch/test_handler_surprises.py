@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftException, RaftNode, raft
-from pyraft_fast._server.process import slow_handlers
+from pyraft_fast._server.stage import watchdog
 from tests import ROOT
 from tests.unit.ready.started import started
 
@@ -132,7 +132,8 @@ def test_a_walk_in_another_thread_survives_writes(node: RaftNode, view: str, ord
 
 @pytest.mark.parametrize("flags", ["we", "r", "a"])
 def test_a_hanging_handler_is_logged(tmp_path: Path, monkeypatch: Any, flags: str) -> None:
-    monkeypatch.setattr(slow_handlers, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(watchdog, "TICK_SECONDS", 0.01)
+    monkeypatch.setattr(watchdog, "SLOW_SECONDS", 0.01)
     is_logged = threading.Event()
 
     def hang() -> bool:

@@ -23,7 +23,7 @@ from pyraft_fast import Machine, Table, read, write
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._ipc.call_mark import RunningCall, map_mark, read_mark
 from pyraft_fast._native._system import CallMark
-from pyraft_fast._server.stage import suspects, trials, watchdog
+from pyraft_fast._server.stage import suspects, trials, watchdog, watches
 from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually, service
 
@@ -107,7 +107,8 @@ class Valves(Machine):
 
 @pytest.fixture
 def node(tmp_path, monkeypatch, request):
-    monkeypatch.setattr(watchdog, "BUSY_SECONDS", 0.02)
+    monkeypatch.setattr(watches, "BUSY_SECONDS", 0.02)
+    monkeypatch.setattr(watchdog, "TICK_SECONDS", 0.02)
     monkeypatch.setattr(watchdog, "SLOW_SECONDS", 0.1)
     monkeypatch.setattr(watchdog, "GRACE_SECONDS", 0.1)
     monkeypatch.setattr(suspects, "QUICK_LIMIT_SECONDS", 0.2)

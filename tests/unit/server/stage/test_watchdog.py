@@ -1,4 +1,4 @@
-"""Slow reads, with real threads."""
+"""The watchdog's thread, and slow reads. Slow writes are in `test_call_supervisor`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
-from pyraft_fast._server.stage import read_watchdog
+from pyraft_fast._server.stage import watchdog
 from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually
 
@@ -47,8 +47,8 @@ def search_everywhere(node, words):
 
 @pytest.fixture
 def node(tmp_path, monkeypatch):
-    for name in ("TICK_SECONDS", "SLOW_SECONDS", "WARN_SECONDS", "REST_SECONDS"):
-        monkeypatch.setattr(read_watchdog, name, 0.02)
+    for name in ("TICK_SECONDS", "SLOW_SECONDS", "WARN_SECONDS"):
+        monkeypatch.setattr(watchdog, name, 0.02)
     made = FakeNode(tmp_path)
     made.worker.handler["search_everywhere"] = [search_everywhere, "we", 0, 0]
     made.machines = Machines(made)
@@ -97,3 +97,26 @@ def test_a_read_that_every_node_runs_is_not_interrupted(node):
         eventually(lambda: is_logged(node, 2))
         ENOUGH.set()
         assert client.reply() == 7
+
+
+def test_one_thread_watches_all_commands_and_ends_with_its_node(node):
+    threads = set(threading.enumerate())
+    ENOUGH.set()
+    with node.client() as client:
+        assert client.ask("photos.add a", "photos.count", "search_everywhere")[1:] == [1, 7]
+    assert set(threading.enumerate()) <= threads
+    node.engine.stop()
+    ended = [thread.name for thread in threads if not thread.is_alive()]
+    assert ended.count("pyraft-watchdog-1") == 1
+
+
+def test_limits_still_hold_after_a_warning_has_failed(node, monkeypatch, caplog):
+    def log_warn(line):
+        raise OSError("the log is full")
+
+    monkeypatch.setattr(watchdog, "WARN_SECONDS", 60)
+    node.settings.read_seconds_max = 1
+    with node.client() as client, monkeypatch.context() as patch:
+        patch.setattr(node, "log_warn", log_warn)
+        assert "was interrupted after 1 s" in client.ask("photos.search")
+    assert "the log is full" in caplog.text

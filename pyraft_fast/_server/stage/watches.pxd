@@ -1,0 +1,36 @@
+cimport cython
+
+
+cdef class Watch:
+    cdef public object command
+    cdef readonly object thread, lock
+    cdef readonly bint is_interrupting
+    cdef long long _serial, _seen_serial
+    cdef double _seen_at
+
+    cpdef bint disarm(self) except -1
+
+
+cdef class HandlerWatch(Watch):
+    cdef object _tracker
+
+
+@cython.final
+cdef class ReadWatch(Watch):
+    cdef object _settings, _executor, _is_replicated
+
+    cpdef run(self, run, words)
+    @cython.locals(was_interrupted=bint)
+    cdef _run_armed(self, run, words)
+
+
+@cython.final
+cdef class WriteWatch(Watch):
+    cdef public str hung
+    cdef object _host, _link, _monotonic, _on_slow
+    cdef double _began, _reported_until
+    cdef bint _is_staged, _has_leases
+
+    cpdef begin(self, bint is_staged, bint goes_on=*)
+    cpdef end(self)
+    cpdef bint report_delay(self, double now) except -1

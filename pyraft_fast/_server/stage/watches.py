@@ -1,0 +1,214 @@
+"""What the `watchdog` sees of the running commands: a `Watch` for each kind.
+
+Kinds can nest, as when a handler calls a machine's read.
+"""
+
+from __future__ import annotations
+
+import sys
+import traceback
+from collections.abc import Callable, Iterable
+from threading import Lock, get_ident
+from types import FrameType
+from typing import Any, Final
+
+from pyraft_fast._commands.state import rules, ttl_pause
+from pyraft_fast._commands.state.computed import Executor, Interrupted
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.system import System
+from pyraft_fast._native._system import interrupt
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.stage.takeover import BUSY
+from pyraft_fast.errors import CommandError
+
+BUSY_SECONDS: Final = 0.25  # between the notes during a slow write
+LIBRARIES: Final = ("site-packages", "dist-packages", f"python3.{sys.version_info.minor}/")
+
+
+class Watch:
+    """Shared by the thread that runs a command and the watchdog, which acts only under `lock`."""
+
+    def __init__(self) -> None:
+        # The name is empty between commands.
+        self.command = ""
+        self.thread = 0
+        self.lock = Lock()
+        self.is_interrupting = False
+        # Counting commands is cheaper than reading a clock. The watchdog notes when it first saw
+        # each number, so it acts up to two ticks late.
+        self._serial = 0
+        self._seen_serial = 0
+        self._seen_at = 0.0
+
+    def sample(self, now: float) -> tuple[str, float]:
+        """The running command, or "", and the seconds that it has taken."""
+        command = self.command
+        if self._serial != self._seen_serial:
+            self._seen_serial = self._serial
+            self._seen_at = now
+        return command, now - self._seen_at
+
+    def interrupt(self) -> None:
+        """Raise Interrupted in the sampled command, unless it has ended."""
+        # This comes first, so that a command which ends now waits in `disarm`.
+        self.is_interrupting = True
+        if self.command and self._serial == self._seen_serial:
+            interrupt(self.thread, Interrupted)
+        else:
+            self.is_interrupting = False
+
+    def disarm(self) -> bool:
+        """End the command, and cancel an interruption that has not struck yet.
+
+        Returns whether one was sent. It may still strike in here, and then this must be repeated.
+        """
+        self.command = ""
+        with self.lock:
+            interrupt(self.thread, None)
+            was_sent = self.is_interrupting
+            self.is_interrupting = False
+        return was_sent
+
+
+class HandlerWatch(Watch):
+    """The plain handlers in the thread that creates it. The keyspace names and counts them."""
+
+    def __init__(self, host: Host) -> None:
+        Watch.__init__(self)
+        self.thread = get_ident()
+        self._tracker = host.store.tracker
+
+    def sample(self, now: float) -> tuple[str, float]:
+        """Ask the keyspace first."""
+        self.command = self._tracker.handler or ""
+        self._serial = self._tracker.handler_calls
+        return Watch.sample(self, now)
+
+
+class ReadWatch(Watch):
+    """The machine's read that holds the data lock, in whichever thread it runs.
+
+    `is_replicated` tells whether that read is part of a handler's write.
+    """
+
+    def __init__(
+        self, settings: Settings, executor: Executor, is_replicated: Callable[[], bool]
+    ) -> None:
+        Watch.__init__(self)
+        self._settings = settings
+        self._executor = executor
+        self._is_replicated = is_replicated
+
+    def run(self, run: Any, words: list[Any]) -> Any:
+        """Call `run.read(words)`. Raises CommandError if that reaches the time limit."""
+        if self.command:  # inside another read
+            return run.read(words)
+        try:
+            return self._run_armed(run, words)
+        except Interrupted as interruption:
+            self.disarm()  # it may have struck while the read cleaned up
+            line = where(traceback.walk_tb(interruption.__traceback__))
+        error = CommandError(
+            f"{run.name} was interrupted after {self._settings.read_seconds_max} s{line}; make it "
+            "shorter, run it on a snapshot, or raise --read-timeout"
+        )
+        self._executor.abort(error)
+        raise error
+
+    def _run_armed(self, run: Any, words: list[Any]) -> Any:
+        self._serial += 1
+        self.thread = get_ident()
+        self.command = run.name
+        try:
+            answer = run.read(words)
+        finally:
+            self.command = ""
+            was_interrupted = self.is_interrupting and self.disarm()
+        if was_interrupted:  # a bare `except:` has swallowed it, so the answer may lack something
+            raise Interrupted
+        return answer
+
+    def interrupt(self) -> None:
+        """Spare a read that every node runs, since all of them must get the same answer."""
+        if not self._is_replicated():
+            Watch.interrupt(self)
+
+
+class WriteWatch(Watch):
+    """The writes of machines. Those between `begin` and `end` are timed together.
+
+    `on_slow` is called in the serving thread when they have held it up.
+    """
+
+    def __init__(self, host: Host, link: Link, system: System, on_slow: Callable[[], None]) -> None:
+        Watch.__init__(self)
+        # While a write ignores its interruption, this says why the node is of no use.
+        self.hung = ""
+        self._host = host
+        self._link = link
+        self._monotonic = system.monotonic
+        self._on_slow = on_slow
+        self._began = 0.0
+        self._reported_until = 0.0
+        # Other nodes wait only for the writes on the leader's stage.
+        self._is_staged = False
+        self._has_leases = False
+
+    def begin(self, is_staged: bool, goes_on: bool = False) -> None:
+        """The loop begins to run calls. With `goes_on`, they are the rest of a slow batch."""
+        store = self._host.store
+        can_extend = store.level >= rules.EXTENDED_LEASES
+        self._has_leases = can_extend and ttl_pause.has_leases(store.databases)
+        self.thread = get_ident()
+        with self.lock:
+            self._is_staged = is_staged
+            self._began = self._monotonic()
+            if not goes_on:
+                self._reported_until = self._began
+
+    def end(self) -> None:
+        """The loop goes on with its other work."""
+        now = self._monotonic()
+        with self.lock:
+            is_slow = self.report_delay(now) or now - self._began >= BUSY_SECONDS
+            # The link belongs to the loop again, so the watchdog must report nothing more.
+            self._is_staged = False
+            self.hung = ""
+        if is_slow:
+            self._on_slow()
+
+    def sample(self, now: float) -> tuple[str, float]:
+        """The time counts from `begin`."""
+        return self.command, now - self._began
+
+    def report_delay(self, now: float) -> bool:
+        """Say that writes are held up, if a report is due. Returns whether it was.
+
+        Other nodes then neither take over nor time out. Leases get the time back, because their
+        renewals have to wait.
+        """
+        waited = now - self._reported_until
+        if not self._is_staged or waited < BUSY_SECONDS:
+            return False
+        self._reported_until = now
+        self._link.send_note("", BUSY)
+        if self._has_leases:
+            self._link.propose_control([ttl_pause.EXTEND, int(waited * 1000)])
+        return True
+
+
+def where(frames: Iterable[tuple[FrameType, int]]) -> str:
+    """Name the innermost line of the program, as in ", at shop.py:12". Frames go inwards."""
+    in_program = ""
+    # An installed program looks like a library. Its line is the last one, unless that is ours.
+    in_library = ""
+    for frame, line in frames:
+        path = frame.f_code.co_filename
+        if str(frame.f_globals.get("__name__")).startswith("pyraft_fast."):
+            in_library = ""
+        elif any(part in path for part in LIBRARIES):
+            in_library = f", at {path}:{line}"
+        else:
+            in_program = f", at {path}:{line}"
+    return in_program or in_library
