@@ -12,7 +12,6 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
 from pyraft_fast._commands.words import Handler, Words
-from pyraft_fast._legacy.machines.levels import level_of
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
@@ -138,7 +137,7 @@ class MachineCommand:
         handler = write if method.is_write else read
         handler.__doc__ = method.help
         mark(
-            handler, level=level_of(release.shape), source=Source.MACHINE,
+            handler, level=self._lineage.old_logs.level_of(release.shape), source=Source.MACHINE,
             codes=partial(release.shape.codes, method), machine=self._lineage.name,
             may_wait=any(other.waits for other in methods),
             is_internal=any(other.is_internal for other in methods),

@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeVar, cast
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
+from pyraft_fast._legacy.machines.earlier_rules import rules_of
 from pyraft_fast._legacy.machines.levels import EarlierLevels
 from pyraft_fast.errors import ConfigError, TryAgain
 from pyraft_fast.future import Future
@@ -62,12 +63,13 @@ class Machines:
         self._node = node
         self._earlier_levels = EarlierLevels(self.find)
         self._transaction = MachineTransaction(
-            node.store, self._earlier_levels.enter, in_direct_read, cluster
+            node.store, rules_of, self._earlier_levels.enter, in_direct_read, cluster
         )
         self.feed = Feed(self._transaction)
         node.store.changes.on_replaced = self.feed.replaced
         self._executor = MachineExecutor(self._transaction, self._find_part)
-        self.versions = self._executor.steps = Registry(self._transaction, self._executor)
+        self.versions = Registry(self._transaction, self._executor, self._earlier_levels)
+        self._executor.steps = self.versions
         self._parts: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by title and version
         self._others: dict[int, Any] = {}  # by the id of each machine
         self._known: dict[type[Machine], Machine] = {}
@@ -98,7 +100,9 @@ class Machines:
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]
         machines = [self._make(shape) for shape in shapes]
-        lineage = Lineage(self._transaction, machines, self.versions.awaited_by)
+        lineage = Lineage(
+            self._transaction, machines, self.versions.awaited_by, self._earlier_levels
+        )
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
         releases = lineage.releases.values()
@@ -126,7 +130,8 @@ class Machines:
 
     def _make(self, shape: Shape) -> Machine:
         """Create a machine and connect it to this node's stores."""
-        kind, transaction = shape.kind, self._transaction
+        kind = shape.kind
+        transaction = self._transaction
         try:
             machine = kind()
         except AttributeError as error:
@@ -163,10 +168,10 @@ class Machines:
 
     def _find_part(self, title: str) -> StoreView | None:
         """The part through which the class in charge sees a store."""
-        found = self._parts.get(title)
-        if found is None:
+        owner = self._parts.get(title)
+        if owner is None:
             return None
-        lineage, parts = found
+        lineage, parts = owner
         return parts.get(lineage.active)
 
     def remove_items(self, title: str, names: list[str]) -> None:

@@ -241,6 +241,18 @@ def test_the_core_imports_only_the_entry_point_of_an_optional_part(part: str) ->
     assert imported == {ENTRY_POINTS[part]}
 
 
+def test_machines_meet_old_levels_in_one_place() -> None:
+    legacy_users = set()
+    level_users = set()
+    for path in (PACKAGE / "machines").rglob("*.py"):
+        if any(target.startswith("_legacy") for target, _ in arrows(path)):
+            legacy_users.add(name_of(path))
+        if re.search(r"\.level\b|\bLEVEL(_MIN)?\b", path.read_text()):
+            level_users.add(name_of(path))
+    assert legacy_users == {"machines._machines"}
+    assert level_users == {"machines._state.rules", "machines._state.transaction"}
+
+
 def test_a_plain_node_loads_no_optional_part(tmp_path: Path) -> None:
     words = [sys.executable, "-c", PLAIN_NODE, f"127.0.0.1:{free_port()}", str(tmp_path)]
     loaded = subprocess.check_output(words, cwd=ROOT, text=True).split()

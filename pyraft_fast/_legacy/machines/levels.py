@@ -9,15 +9,11 @@ from functools import cache, partial
 from typing import Any, Final, NoReturn
 
 from pyraft_fast._legacy import rules
+from pyraft_fast._legacy.machines import conversion, steps
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
-from pyraft_fast._legacy.machines.values import (
-    Level2ValueType,
-    Level3ValueType,
-    Level4ValueType,
-    decoder_of,
-)
+from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType, Level4ValueType
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter, Shape
@@ -27,6 +23,7 @@ from pyraft_fast.machines._state.attributes import assign_attribute, assign_for_
 from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._values.arguments import reading
+from pyraft_fast.machines._values.fingerprinted import decoder_of
 from pyraft_fast.machines._values.rare_codecs import Model
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
@@ -61,6 +58,13 @@ class EarlierLevels:
 
     `find` gives the node's instance of a class.
     """
+
+    # The live code calls these through the protocol `OldLogs`.
+    level_of = staticmethod(level_of)
+    apply_step = staticmethod(steps.apply_step)
+    resume_conversion = staticmethod(conversion.resume_conversion)
+    finish_conversion = staticmethod(steps.finish_conversion)
+    last_conversion_step = staticmethod(steps.last_conversion_step)
 
     def __init__(self, find: Callable[[type[Machine]], Machine]) -> None:
         self._find = find

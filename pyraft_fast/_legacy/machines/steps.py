@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
-from typing import Any, Final, TypeAlias
+from collections.abc import Callable
+from typing import Any, Final
 
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines.conversion import CursorConversion
@@ -11,12 +11,11 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.transaction import MachineTransaction, TooManyItems
 from pyraft_fast.machines._state.views import END, SPARE
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
-from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.lineage import Job, Lineage
 from pyraft_fast.machines._versions.migration import Migration, swap
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
 
-Job: TypeAlias = Generator[float, None, None]  # yields the seconds that it wants to wait
 CURSOR_ITEMS: Final = 256  # per entry
 POLL_SECONDS: Final = 0.005
 
@@ -52,12 +51,9 @@ def last_conversion_step(lineage: Lineage) -> list[Any]:
 def apply_step(
     transaction: MachineTransaction, lineages: dict[str, Lineage], words: list[Any]
 ) -> None:
-    """Apply a step by the rules of its level."""
-    level = transaction.store.level
-    transaction.follow_level()
-    if level >= rules.MACHINE_CATALOG:
-        kind = MigrationSteps if level >= rules.COMPUTED_WRITES else EarlierSteps
-        kind(transaction, words[1], lineages).apply(*words[2:])
+    """Apply a step below level 5. Without a catalog it has no effect."""
+    if transaction.store.level >= rules.MACHINE_CATALOG:
+        EarlierSteps(transaction, words[1], lineages).apply(*words[2:])
 
 
 class EarlierSteps(MigrationSteps):

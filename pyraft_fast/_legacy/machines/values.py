@@ -6,8 +6,6 @@ Those releases left a value to msgspec alone unless its type was known to need m
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
-from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
@@ -15,6 +13,7 @@ from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import MapCodec, Scalar
+from pyraft_fast.machines._values.fingerprinted import decoder_of
 from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_ENCODE, LEGACY_STORE, Purpose
 from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType, too_large
 
@@ -24,34 +23,6 @@ LIMITED: Final = Purpose("stored", "zones", "limits", "legacy")
 ANSWER: Final = Purpose("answer", "legacy")
 ARGUMENT: Final = Purpose("call", "argument", "legacy")
 TEXT: Final = Purpose("call", "argument", "text", "legacy")
-
-
-@lru_cache(maxsize=1024)
-def decoder_of(form: ValueType) -> Any:
-    """msgspec's own decoder for a type, or None if it has none."""
-    with contextlib.suppress(TypeError):
-        if not form.traits.is_foreign:
-            return msgspec.msgpack.Decoder(form.kind, strict=not form.traits.has_sets).decode
-    return None
-
-
-@lru_cache(maxsize=1024)
-def fingerprinted(form: ValueType) -> list[type]:
-    """The classes in a type that count in the fingerprint of a command."""
-    if decoder_of(form) is None:
-        return [*form.classes]
-    return [part.cls for part in _parts(kinds.type_info(form.kind), set()) if hasattr(part, "cls")]
-
-
-def _parts(kind: Any, seen: set[Any]) -> Iterator[Any]:
-    if getattr(kind, "cls", None) in seen:
-        return
-    seen.update([kind.cls] if hasattr(kind, "cls") else [])
-    yield kind
-    inner = [getattr(kind, name, None) for name in ("item_type", "key_type", "value_type")]
-    inner += [*getattr(kind, "types", ()), *getattr(kind, "item_types", ())]
-    for part in filter(None, [*inner, *(field.type for field in getattr(kind, "fields", ()))]):
-        yield from _parts(part, seen)
 
 
 def _has_json_keys(codec: Any) -> bool:

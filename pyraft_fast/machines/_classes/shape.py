@@ -18,7 +18,6 @@ import msgspec
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.reach import reach_of
-from pyraft_fast._legacy.machines.values import fingerprinted
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import (
@@ -36,6 +35,7 @@ from pyraft_fast.machines._state.tables import Field, StoredDict
 from pyraft_fast.machines._values.arguments import ArgumentIntake, intake_of, reading
 from pyraft_fast.machines._values.codecs import ItemsCodec, MapCodec
 from pyraft_fast.machines._values.constraints import check_of
+from pyraft_fast.machines._values.fingerprinted import fingerprinted
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.models import is_record
 from pyraft_fast.machines._values.rare_codecs import Foreign, factory_of

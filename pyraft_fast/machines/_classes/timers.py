@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import msgspec
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.timer_holds import ALL, clock_correction, hold_name, holds_of
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import CommandError, Unavailable
@@ -295,7 +294,7 @@ class TimerTable(StoredDict):
                 if keys := [key for key in keys if not self._is_held(key)][:most]:
                     break
             calls += [[key, _ms(self._due(self[key])), "", self[key].command] for key in keys]
-        end = None if self.transaction.store.level >= rules.NAMED_TIMERS else 2
+        end = None if self.transaction.rules.names_timers else 2
         return [call[:end] for call in sorted(calls, key=lambda call: call[1::-1])[:count]]
 
     def _commands(self) -> Iterator[str]:

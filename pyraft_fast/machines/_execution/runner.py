@@ -15,18 +15,17 @@ from itertools import chain, repeat
 from typing import Any, Final
 
 from pyraft_fast._commands import running_loop
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES
+from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.copies import Unshared, copied
-from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS, TRUE_IN_UNIONS
 from pyraft_fast._commands.words import arity_error
-from pyraft_fast._legacy.machines.factories import word_lacks_varying
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_rebound
+from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
@@ -53,14 +52,13 @@ class GapScreen:
                 return True
         return False
 
-    def refuse(self, name: str, words: Any, level: int) -> None:
+    def refuse(self, name: str, words: Any, rules: MachineRules) -> None:
         """Raise TryAgain for such a command, since each node would make up another value."""
-        if self.finds(words) and (level >= DEFAULTS_FOR_READS or self._lacks_varying(words)):
-            raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
-
-    def _lacks_varying(self, words: Any) -> bool:
+        if not self.finds(words):
+            return
         arguments = zip(chain(self.forms, repeat(self.more)), words[1:], strict=False)
-        return any(form and word_lacks_varying(form, word) for form, word in arguments)
+        if rules.refuses_gaps(arguments):
+            raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
 
     def prepare(self, complete: Callable[[Any], None], words: Any) -> None:
         """Call `complete` for the few commands that need it."""
@@ -127,7 +125,7 @@ class CommandRun:
     def _reply(self, value: Any) -> Any:
         if self.form is None:
             return value
-        return self.form.reply(value, self.is_typed, self.transaction.level >= TRUE_IN_UNIONS)
+        return self.form.reply(value, self.is_typed, self.transaction.rules.tells_true_in_unions)
 
     def value(self, words: Any, at: int) -> Any:
         """Parse the argument at position `at`. Raises CommandError."""
@@ -143,7 +141,7 @@ class CommandRun:
     def call(self, words: Any) -> Any:
         """Call the method, in a context that is the same in every thread."""
         if self.screen is not None and self.transaction.captured is None:
-            self.screen.refuse(self.name, words, self.transaction.level)
+            self.screen.refuse(self.name, words, self.transaction.rules)
         loop = _get_running_loop()  # as in `running_loop.with_loop`, without its cost
         shown = (loop or running_loop.hidden.loop) if self._needs_loop else None
         try:
@@ -151,7 +149,7 @@ class CommandRun:
                 _set_running_loop(shown)
             value = new_context().run(self._call_in_context, words)
         except BaseException:
-            if self.transaction.level >= LEVEL_MIN:
+            if self.transaction.rules.computes_writes:
                 with suppress(CommandError):
                     self._check_bindings(self.bindings)
             raise

@@ -8,8 +8,6 @@ from functools import wraps
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar
 
-from pyraft_fast._commands.state.rules import EXACT_QUERIES
-from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import name_in
 from pyraft_fast.errors import CommandError as CommandError  # earlier releases offered it here
@@ -224,7 +222,7 @@ class Order:
     @property
     def is_replayed(self) -> bool:
         """Whether the running write must act as it did in an earlier release."""
-        return is_replayed_below(self.indexer.table.transaction, EXACT_QUERIES)
+        return self.indexer.is_replayed()
 
     def _warn(self, text: str) -> None:
         command = self.indexer.table.transaction.command

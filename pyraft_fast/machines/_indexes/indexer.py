@@ -9,9 +9,6 @@ from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
-from pyraft_fast._commands.state.rules import EXACT_QUERIES
-from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
 from pyraft_fast.errors import CommandError, Duplicate
@@ -157,7 +154,7 @@ class Indexer(View):
         try:
             return self.entries_from(order, name, self.indexed_part_of_copy(value))
         except TypeError:  # as for a number of numpy
-            if is_replayed_below(self.table.transaction, EXACT_QUERIES):
+            if self.is_replayed():
                 raise
         part = self.part_of_stored(name, self.table.form.keep(value))
         return self.entries_from(order, name, part)
@@ -269,14 +266,19 @@ class Indexer(View):
                 order.gaps[name] = gap
                 self.is_ready = False
 
+    def is_replayed(self) -> bool:
+        """Whether the running write must query as loosely as it did in an earlier release."""
+        transaction = self.table.transaction
+        return not transaction.rules.has_exact_queries and transaction.is_replicated_write()
+
     def prepare(self, order: Entries) -> None:
         """Make an index usable for the running command. Raises TryAgain."""
         table = self.table
         self._complete()
-        self.is_ready = not self._incomplete and not any(one.gaps for one in self.orders)
-        if order.gaps and is_replayed_below(table.transaction, EXACT_QUERIES):
+        self.is_ready = not self._incomplete and not any(other.gaps for other in self.orders)
+        if order.gaps and self.is_replayed():
             has_property = any(column.has_property for column in order.layout.columns)
-            if has_property or table.transaction.level >= LEVEL_MIN:
+            if has_property or table.transaction.rules.computes_writes:
                 for name in order.gaps:
                     table.fetch(name)
         is_open = self._incomplete and table.is_incomplete and table.value_codec.has_generated
@@ -289,7 +291,7 @@ class Indexer(View):
         So Ann's meeting with an unreadable time fails `by_owner["ann"]`, but not `by_owner["bob"]`.
         The query allows only one value for each of its first `equal_fields`.
         """
-        if is_replayed_below(self.table.transaction, EXACT_QUERIES):
+        if self.is_replayed():
             return  # `prepare` has decided for the whole index
         for name, gap in order.gaps.items():
             if gap.is_label and gap.known_fields < equal_fields:

@@ -6,8 +6,6 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._commands.state.rules import EXACT_QUERIES, UNUSABLE_BOUNDS
-from pyraft_fast._legacy.machines.replays import is_replayed_below
 from pyraft_fast._native._index import SortedEntries, name_in, sort_key
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._indexes.entries import (
@@ -112,11 +110,12 @@ class Query:
 
     def _drops_bounds(self) -> bool:
         """Whether the running write must ignore an unusable bound, as an earlier release did."""
-        return is_replayed_below(self._table.transaction, UNUSABLE_BOUNDS)
+        transaction = self._table.transaction
+        return not transaction.rules.refuses_unusable_bounds and transaction.is_replicated_write()
 
     def _standard(self, bound: Any) -> Any:
         """Turn a number of numpy into Python's."""
-        if is_replayed_below(self._table.transaction, EXACT_QUERIES):
+        if self._indexer.is_replayed():
             return bound
         return standard(bound)
 

@@ -11,9 +11,6 @@ from typing import Any, Final, get_args, get_origin
 import msgspec
 from msgspec.inspect import AnyType, StrType
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
-from pyraft_fast._commands.state.rules import EXACT_VALUES, STATED_EXPIRY
-from pyraft_fast._legacy.machines.replays import counted_as_read, is_replayed_below, kept_expiry
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
@@ -154,7 +151,7 @@ class StoredDict(StoreView):
             try:
                 key = self.key_of(name)
                 if self.names.has_limits:
-                    is_legacy = self.transaction.level < EXACT_VALUES
+                    is_legacy = not self.transaction.rules.has_exact_values
                     self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
                 if is_unchecked and self.spellings is None and self.names.name(key) != name:
                     raise msgspec.ValidationError(f"it would come back as {key!r:.100}")
@@ -176,7 +173,7 @@ class StoredDict(StoreView):
         if self._is_integer_tuple(key):
             return msgspec.json.encode(key).decode()
         names = self.names
-        if type(key) is not names.kind and self.transaction.level >= EXACT_VALUES:
+        if type(key) is not names.kind and self.transaction.rules.has_exact_values:
             key = standard(key)
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
@@ -204,7 +201,8 @@ class StoredDict(StoreView):
         if type(key) is tuple and not self.names.root.fits(key):
             return self.name_of(_with_integers(key))
         if type(key) is float and not self.names.is_simple and not self.names.root.fits(key):
-            is_exact = self.transaction.level >= EXACT_VALUES  # 9.0 finds the 9 of `int | None`
+            # With exact values, 9.0 finds the 9 of `int | None`.
+            is_exact = self.transaction.rules.has_exact_values
             return self.name_of(_with_integers(key) if is_exact else key)
         if type(key) is kind or not self.names.is_simple:
             return self.name_of(key)
@@ -271,8 +269,7 @@ class StoredDict(StoreView):
 
     def _note_read(self, name: str, value: Any, is_get: bool) -> None:
         """Record that the command has read an item with `get`, or else with `setdefault`."""
-        is_replayed = is_replayed_below(self.transaction, STATED_EXPIRY)
-        if not is_replayed or counted_as_read(self.transaction.store.level, value, is_get):
+        if self.transaction.rules.counts_as_read(self, value, is_get):
             self.updated.add(name)
 
     def __contains__(self, key: Any) -> bool:
@@ -297,9 +294,10 @@ class StoredDict(StoreView):
 
     def _assign_expiring(self, name: str, value: Any) -> None:
         """Run a plain assignment to an item that has a deadline."""
+        overruled = self.transaction.rules.overrule_expiry(self, name, value)
         keep_expiry = False
-        if is_replayed_below(self.transaction, STATED_EXPIRY):
-            keep_expiry = kept_expiry(self, name, value)
+        if overruled is not None:
+            keep_expiry = overruled
         elif self.has(name):  # or else it has expired, and this is a new item
             self.unstated.add(name)
             if name in self.updated or self.has_read_items:
@@ -530,7 +528,8 @@ class StoredDict(StoreView):
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
         store = self.transaction.store
-        if seconds is not None and seconds > EXPIRY_SECONDS_MAX and store.level >= LEVEL_MIN:
+        is_too_long = seconds is not None and seconds > EXPIRY_SECONDS_MAX
+        if is_too_long and self.transaction.rules.computes_writes:
             seconds = EXPIRY_SECONDS_MAX  # `sys.maxsize` or infinity for "never"
         ms = None if seconds is None else max(0, round(seconds * 1000))
         self.deadlines[name] = None if ms is None else store.now_ms + ms

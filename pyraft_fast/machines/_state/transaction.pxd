@@ -4,6 +4,7 @@ from pyraft_fast._native._keyspace cimport asked, get_untracked
 from pyraft_fast.machines._values.purpose cimport Purpose
 from pyraft_fast.machines._values.value_type cimport ValueType
 from pyraft_fast.machines._state.overlay cimport Overlay
+from pyraft_fast.machines._state.rules cimport MachineRules
 
 cdef class StoreView
 
@@ -18,7 +19,8 @@ cdef class MachineTransaction:
     cdef public bint is_write, is_snapshot
     cdef public object thread
     cdef public int level
-    cdef object _on_level
+    cdef readonly MachineRules rules
+    cdef object _rules_of, _on_level
     cdef public dict resets
     cdef public Py_ssize_t walk_max
     cdef public dict views

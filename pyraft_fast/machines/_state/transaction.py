@@ -21,14 +21,12 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from pyraft_fast._commands.pending import Pending
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import outdate
-from pyraft_fast._commands.state.rules import DEFAULTS_FOR_READS, EXACT_VALUES
-from pyraft_fast._legacy.machines.factories import item_lacks_varying
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, NeedsServingThread, TryAgain
 from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.overlay import Overlay
+from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.views import View
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.unknown_fields import (
@@ -79,13 +77,20 @@ class MachineTransaction:
     """
 
     def __init__(
-        self, store: Store, on_level: Callable[[int], None], in_direct_read: Callable[[], bool],
+        self,
+        store: Store,
+        rules_of: Callable[[int], MachineRules],
+        on_level: Callable[[int], None],
+        in_direct_read: Callable[[], bool],
         cluster: Callable[[], int],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.store = store  # database 0 of the node
         self.databases = store.databases
         self.notes = store.tracker
-        self.level = 0  # at which the last command began
+        # The level at which the last command began, and its rules.
+        self.level = 0
+        self.rules = rules_of(self.level)
+        self._rules_of = rules_of
         self._on_level = on_level  # called before the first command at another level
         self.outcome = store.outcome
         self.command = ""
@@ -137,11 +142,20 @@ class MachineTransaction:
         self.is_open = True
 
     def follow_level(self) -> None:
-        """Call `on_level` if the level has changed."""
+        """If the level has changed, choose its rules and call `on_level`."""
         level = self.store.level
         if level != self.level:
             self._on_level(level)
+            self.rules = self._rules_of(level)
             self.level = level
+
+    def current_rules(self) -> MachineRules:
+        """The rules that a command would get if it began now."""
+        return self._rules_of(self.store.level)
+
+    def is_replicated_write(self) -> bool:
+        """Whether every node runs this write: a plain handler calls it, or it is in an old log."""
+        return self.is_write and (self.notes.is_applying or not self.rules.computes_writes)
 
     def end(self) -> None:
         """Finish the command, and drop its copies."""
@@ -220,7 +234,7 @@ class MachineTransaction:
 
     def deferred(self, error: Exception) -> Exception:
         """Note a TryAgain, so that an `except` cannot take an unreadable item for a missing one."""
-        if type(error) is TryAgain and self.level >= LEVEL_MIN:
+        if type(error) is TryAgain and self.rules.computes_writes:
             self.waited = error
         return error
 
@@ -430,24 +444,18 @@ class StoreView:
         Without a `name`, the command needs all items.
         """
         transaction = self.transaction
-        may_request = transaction.level >= DEFAULTS_FOR_READS
-        if not may_request and not self._lacks_varying(name):
+        if not transaction.rules.awaits_default(self, name):
             return
         if transaction.walk_max:  # the leader fills in the defaults before it migrates a copy
             raise TooManyItems
         why = f"{item} is still waiting for the default of a new field"
         error = TryAgain(f"'{transaction.command}' was not executed: {why}")
-        if may_request and transaction.default_writer is not None:
+        if transaction.rules.stores_defaults_for_reads and transaction.default_writer is not None:
             if transaction.in_direct_read():
                 raise NeedsServingThread
             wanted = None if getattr(self, "is_iterated", False) else name
             error.__cause__ = Pending(transaction.default_writer.request(self, wanted))
         raise transaction.deferred(error)
-
-    def _lacks_varying(self, name: str | None) -> bool:
-        """Whether an item, or with None any item, has to wait below level 7."""
-        names = dict.keys(self.data) if name is None else [name]
-        return any(item_lacks_varying(self.form_of(key), self.raw(key)) for key in names)
 
     def assign(self, name: str, value: Any) -> None:
         """Set an item. Raises CommandError if the value cannot be stored."""
@@ -516,7 +524,7 @@ class StoreView:
 
     def _encode(self, form: ValueType, value: Any, before: Any) -> Any:
         """Encode a value by the rules of the cluster's level."""
-        if self.transaction.level < EXACT_VALUES:
+        if not self.transaction.rules.has_exact_values:
             return form.keep_legacy(value, before, self.transaction.is_write)
         return form.keep(value, before, self.transaction.is_write)
 
@@ -530,7 +538,7 @@ class StoreView:
         # After `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
         if form.classes and self.transaction.has_unknown:
             place, is_new = (self.title, name), name in self.removed
-            is_legacy = self.transaction.level < EXACT_VALUES
+            is_legacy = not self.transaction.rules.has_exact_values
             stored = self.transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
         if form.has_fallbacks and before is not None and form.is_misread(before):
             return form.with_misread(stored, before, without_dropped(form, rewritten(form, before)))

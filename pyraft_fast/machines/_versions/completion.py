@@ -12,7 +12,6 @@ from collections.abc import Iterator
 from hashlib import blake2b
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._limits import KIB
 from pyraft_fast._native._entry import packb
@@ -48,7 +47,7 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
     """
     items: list[Any] = []
     size = 0
-    is_hashed = view.transaction.store.level >= rules.HASHED_FILLS
+    is_hashed = view.transaction.current_rules().hashes_fills
     for count, name in enumerate(names, 1):
         stored = view.data.get(name)
         try:

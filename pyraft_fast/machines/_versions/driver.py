@@ -23,28 +23,25 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from urllib.parse import quote
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
-from pyraft_fast._legacy.machines.steps import finish_conversion
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.conversion import Converter
 from pyraft_fast.machines._versions.forked import ENDED_EARLY, ForkedJob
-from pyraft_fast.machines._versions.lineage import NEEDS_OTHER, Lineage
+from pyraft_fast.machines._versions.lineage import NEEDS_OTHER, Job, Lineage
 from pyraft_fast.machines._versions.migration import CHUNK_BYTES, ITEMS_MAX, Migration, size_of
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import step_words
 
-Job: TypeAlias = Generator[float, None, None]
 POLL_SECONDS: Final = 0.005
 STEP_SECONDS: Final = 0.005  # of converting per entry
 LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
@@ -141,8 +138,10 @@ class MigrationDriver:
             release = None
         else:
             self._unblocked.clear()
-        if entry.converting or lineage.transaction.store.level < LEVEL_MIN:
-            return finish_conversion(lineage, release, self.is_shared, self._submit)
+        if entry.converting or not lineage.transaction.current_rules().computes_writes:
+            return lineage.old_logs.finish_conversion(
+                lineage, release, self.is_shared, self._submit
+            )
         if release is None:
             if entry.complete and self._has_older_class():
                 return self._note(complete=[])  # it may store values without the newer fields

@@ -13,7 +13,6 @@ from collections.abc import Collection, Mapping
 from itertools import count
 from typing import Final
 
-from pyraft_fast._legacy.machines.names import was_refused
 from pyraft_fast.machines._versions.schema import (
     OPTIONAL,
     TABLE,
@@ -154,7 +153,7 @@ class Evolution:
         if fitting:
             return fitting
         unseen = [other for other in unstated if where + other not in self._earlier]
-        return [other for other in unseen if was_refused(_name(part), _name(other))]
+        return [other for other in unseen if _share_a_word(_name(part), _name(other))]
 
     def _unused(self, path: str) -> str:
         """The field's name with a number, under which no removed field has left data."""
@@ -223,6 +222,19 @@ def _values(field: Type) -> Type:
 
 def _unwrapped(described: Type) -> Type:
     return {name.removeprefix(WRAPPED): parts for name, parts in described.items()}
+
+
+def _share_a_word(removed: str, added: str) -> bool:
+    """Whether two names have a word in common, as "tag" and "tags" do, but not "at" or "is".
+
+    A node refuses such a pair, and only warns about others. A wider rule would keep programs from
+    starting that release 0.6 accepts.
+    """
+    return bool(_words(removed) & _words(added))
+
+
+def _words(name: str) -> set[str]:
+    return {word.lower().removesuffix("s") for word in re.findall(r"[A-Za-z][a-z]{2,}", name)}
 
 
 def _by_name(parts: Type) -> dict[str, Type]:

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol, TypeAlias
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES
-from pyraft_fast._legacy.machines.conversion import resume_conversion
+from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import VERSION, Method
+from pyraft_fast.machines._classes.shape import VERSION, FieldMigration, Method, Shape
 from pyraft_fast.machines._classes.timers import commands_in
+from pyraft_fast.machines._state.rules import MachineRules
+from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
@@ -30,8 +30,36 @@ from pyraft_fast.machines._versions.schema import (
     withdrawn,
 )
 
+Job: TypeAlias = Generator[float, None, None]  # yields the seconds that it wants to wait
 FORMER_MAX: Final = 32  # releases to which a program can go back
 NEEDS_OTHER: Final = "was not executed: it calls version"
+
+
+class OldLogs(Protocol):
+    """What `_legacy` does for the logs and states of levels at which every node ran migrations."""
+
+    def level_of(self, shape: Shape) -> int:
+        """The level that the features of a class need."""
+
+    def apply_step(
+        self, transaction: MachineTransaction, lineages: dict[str, Lineage], words: list[Any]
+    ) -> None:
+        """Apply a step of such a migration."""
+
+    def resume_conversion(self, table: StoredDict, step: FieldMigration, cursor: int) -> None:
+        """Give a table the conversion that such a migration has left unfinished."""
+
+    def finish_conversion(
+        self,
+        lineage: Lineage,
+        release: Release | None,
+        is_shared: Callable[[Release], bool],
+        submit: Callable[..., Job],
+    ) -> Job | None:
+        """The leader's job for that conversion, if it has one."""
+
+    def last_conversion_step(self, lineage: Lineage) -> list[Any]:
+        """The entry that ends it at once. Raises CommandError."""
 
 
 class Lineage:
@@ -39,9 +67,10 @@ class Lineage:
 
     def __init__(
         self, transaction: MachineTransaction, machines: list[Machine],
-        awaited_by: Callable[[Lineage], str],
+        awaited_by: Callable[[Lineage], str], old_logs: OldLogs,
     ) -> None:  # fmt: skip
         self.transaction = transaction
+        self.old_logs = old_logs
         self.releases = {release.version: release for release in map(Release, machines)}
         self.newest = self.releases[max(self.releases)]
         self.name = self.newest.machine.machine_name
@@ -54,7 +83,8 @@ class Lineage:
         self.last_step: list[Any] = []  # that took effect, with its arguments
         self._stored: bytes | None = None
         self._entry = catalog.CatalogEntry()
-        self._level = 0  # at which it was followed; a snapshot brings its level last
+        # The catalog was last followed under these rules. A snapshot brings its level last.
+        self._followed_rules: MachineRules | None = None
         self.follow_catalog()
 
     # The state
@@ -68,7 +98,8 @@ class Lineage:
 
     def follow_catalog(self) -> None:
         """Set up the defaults and conversions that the catalog names, and end all others."""
-        self._stored, self._level = self._catalog.get(self.name), self.transaction.store.level
+        self._stored = self._catalog.get(self.name)
+        self._followed_rules = self.transaction.current_rules()
         entry = self._entry = catalog.decode(self._stored)
         for release in self.releases.values():
             release.machine._fields.defaults = release.shape.defaults | self._kept_defaults(release)
@@ -82,7 +113,8 @@ class Lineage:
                 elif entry.is_computed:
                     table.conversion = Conversion(table)
                 elif name in release.shape.steps:
-                    resume_conversion(table, release.shape.steps[name], entry.converting[name])
+                    step = release.shape.steps[name]
+                    self.old_logs.resume_conversion(table, step, entry.converting[name])
 
     def _kept_fields(self, release: Release) -> set[str]:
         """The fields that a class takes over from the catalog's entry without a converter."""
@@ -139,7 +171,7 @@ class Lineage:
             former = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
             # Earlier classes could not read what a retyped field is going to hold.
             found["former"] = [at for at in former if at < 0] if self._retyped(release) else former
-        if self.transaction.store.level >= rules.REMOVED_FIELDS:
+        if self.transaction.current_rules().keeps_removed_fields:
             found["removed"], found["calls"] = self._removed(release), entry.calls | release.calls
             found["dropped"] = sorted(release.dropped.keys() & entry.dropped)
             found["secrets"], found["withdrawn"] = release.secrets, self._withdrawn(release)
@@ -215,15 +247,17 @@ class Lineage:
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
         has_calls = self._has_calls(release) and entry.secrets == release.secrets
         has_calls = has_calls and entry.texts == self._texts(release)
-        has_calls = has_calls or self.transaction.store.level < rules.TIMER_CALLS
+        has_calls = has_calls or not self.transaction.current_rules().records_timer_calls
         has_drops = release.dropped.keys() >= {*entry.dropped}
         return has_defaults and has_calls and has_drops and entry.labels == release.labels
 
     def _dropping(self, release: Release) -> list[str]:
         """The paths to delete. A copied record brings fields to a dict that never declared them."""
-        entry, can_drop = self.entry, self.transaction.store.level >= rules.REMOVED_FIELDS
+        entry = self.entry
+        if not self.transaction.current_rules().keeps_removed_fields:
+            return []
         done = {*entry.dropped} - entry.removed.keys()
-        return sorted(release.dropped.keys() - done) if can_drop else []
+        return sorted(release.dropped.keys() - done)
 
     def incomplete(self, release: Release) -> list[str]:
         """The fields that are due to be completed for the class in charge; see `completion`."""
@@ -314,7 +348,7 @@ class Lineage:
 
     def examine(self) -> None:
         """Compare the program with the state, and set `conflict`."""
-        if self._level != self.transaction.store.level:
+        if self._followed_rules is not self.transaction.current_rules():
             self.follow_catalog()
         version, entry = self.version, self.entry
         release = self.releases.get(version)
@@ -406,10 +440,10 @@ class Lineage:
         A caller sends its `since`. So a class with `since=2` also serves version 1, if the class
         of version 2 has `since=1`, and the other way round.
         """
-        level = self.transaction.store.level
-        if level < LEVEL_MIN:  # all nodes run it, with or without a class
+        rules = self.transaction.current_rules()
+        if not rules.computes_writes:  # all nodes run it, with or without a class
             fits = method.since <= wanted
-        elif level < rules.RENUMBERED_CALLS and method.since == wanted:
+        elif not rules.refuses_renumbered_calls and method.since == wanted:
             fits = True  # this may be a caller of the same class, on the release before
         else:
             others = ((at, one.methods.get(method.name)) for at, one in self.releases.items())
@@ -427,7 +461,7 @@ class Lineage:
         # While this machine is rolled out, an unchanged caller names its new class on some nodes
         # and its old class on others. All of them must run the old one.
         least = min(wanted, caller.entry.needs.get(self.name, 1))
-        if transaction.command.endswith(".migrate") and transaction.store.level >= LEVEL_MIN:
+        if transaction.command.endswith(".migrate") and transaction.rules.computes_writes:
             least = wanted  # or a converter of this machine would convert its cents once more
         if not least <= active <= wanted or active not in self.releases:
             raise self.other_mismatch(wanted)

@@ -9,7 +9,6 @@ from functools import cache, partial, wraps
 from typing import Any, Final
 
 from pyraft_fast._commands.running_loop import with_loop
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
@@ -314,7 +313,7 @@ class Migration:
                 fields.changes[name] = converted(step, form, stored, fields.title, step.source)
         try:
             if self.release.runs_migrate(self.source):
-                is_replayed = self._transaction.store.level < LEVEL_MIN
+                is_replayed = not self._transaction.rules.computes_writes
                 decimals = getcontext() if is_replayed else self._transaction.decimals
                 bindings = [] if is_replayed else bindings_of(machine)
                 try:

@@ -16,7 +16,6 @@ from pyraft_fast._commands.upgrades import (
     MigrationHost,
     NodeOffers,
 )
-from pyraft_fast._legacy.machines.steps import apply_step, last_conversion_step
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
@@ -24,7 +23,7 @@ from pyraft_fast.machines._versions import advice, catalog
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.default_writer import DefaultWriter
 from pyraft_fast.machines._versions.driver import MigrationDriver
-from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.lineage import Lineage, OldLogs
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, Migration
 from pyraft_fast.machines._versions.outlines import Outlines
 from pyraft_fast.machines._versions.release import Release
@@ -37,9 +36,12 @@ OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it
 class Registry(MachineVersions):
     """See the base class for what its methods mean."""
 
-    def __init__(self, transaction: MachineTransaction, executor: Executor) -> None:
+    def __init__(
+        self, transaction: MachineTransaction, executor: Executor, old_logs: OldLogs
+    ) -> None:
         self.executor = executor
         self._transaction = transaction
+        self._old_logs = old_logs
         self.lineages: dict[str, Lineage] = {}
         self.releases = Outlines(lambda: self.lineages, executor.codes)
         self._owners: dict[str, Lineage] = {}  # by command
@@ -247,8 +249,12 @@ class Registry(MachineVersions):
             data = self.executor.run(words, lambda name, error: CommandError(repr(error)))[0]
             self.executor.end()
             self.executor.apply(words, data, None, False)
+            return
+        self._transaction.follow_level()
+        if self._transaction.rules.computes_writes:
+            MigrationSteps(self._transaction, words[1], self.lineages).apply(*words[2:])
         else:
-            apply_step(self._transaction, self.lineages, words)
+            self._old_logs.apply_step(self._transaction, self.lineages, words)
 
     def compute_switch(self, words: list[Any]) -> dict[str, Any]:
         """Run the program's part of the step `switched`, unless another node has prepared it."""
@@ -279,7 +285,7 @@ class Registry(MachineVersions):
             if entry.converting and entry.is_computed:
                 yield step_words(lineage, MIGRATE, "move", min(entry.converting), sys.maxsize)
             elif entry.converting:
-                yield last_conversion_step(lineage)
+                yield self._old_logs.last_conversion_step(lineage)
             elif entry.spare:
                 yield step_words(lineage, MIGRATE, "discard")
             elif current is not None and not lineage.is_recorded(current):

@@ -6,8 +6,6 @@ from functools import cached_property
 from typing import Any
 
 from pyraft_fast._commands.fingerprint import fingerprint
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.timer_holds import TIMER_FIELDS
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._keyspace import get_untracked
@@ -207,13 +205,15 @@ class Release:
 
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
         """Why this class cannot use a field that was stored as an entry describes it."""
-        level = self.machine._work.store.level
-        if field not in stored.schema or (may_grow and level >= LEVEL_MIN):
+        rules = self.machine._work.current_rules()
+        if field not in stored.schema or (may_grow and rules.computes_writes):
             evolution = self.evolution(field, stored)
-            found = evolution.losses or [
-                f"{path} is stored, but no longer declared, which needs RAFT.UPGRADE first"
-                for path in (evolution.removed if level < rules.REMOVED_FIELDS else ())
-            ]
+            found = [*evolution.losses]
+            if not found and not rules.keeps_removed_fields:
+                found = [
+                    f"{path} is stored, but no longer declared, which needs RAFT.UPGRADE first"
+                    for path in evolution.removed
+                ]
         else:
             found = losses(field, stored.schema[field], self.schema.get(field), may_grow)
         own = self.labels.get(field, {})

@@ -1,0 +1,64 @@
+"""The steps of `MachineRules` below level 7, and the choice of the rules for a level."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from decimal import Decimal
+from enum import Enum
+from functools import cache
+from typing import Any, Final
+
+from pyraft_fast._commands.state.rules import STATED_EXPIRY
+from pyraft_fast._legacy.machines.factories import item_lacks_varying, word_lacks_varying
+from pyraft_fast.machines._state.rules import MachineRules
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.transaction import StoreView
+from pyraft_fast.machines._values.value_type import ValueType
+
+TEXTS: Final = (str, bytes, tuple)
+
+
+@cache
+def rules_of(level: int) -> MachineRules:
+    """The rules of a level, which all nodes of a process share."""
+    return MachineRules(level) if level >= STATED_EXPIRY else EarlierRules(level)
+
+
+class EarlierRules(MachineRules):
+    """Guesses what an assignment means, and whether a default factory is constant."""
+
+    def counts_as_read(self, table: StoredDict, value: object, is_get: bool) -> bool:
+        """In a write that every node runs, that depends on the value."""
+        if not table.transaction.is_replicated_write():
+            return True
+        if self.computes_writes:
+            return not isinstance(value, TEXTS)
+        return is_get and type(value) in (int, float, Decimal)
+
+    def overrule_expiry(self, table: StoredDict, name: str, value: object) -> bool | None:
+        """A write that every node runs keeps it if the value looks like the result of `+=`."""
+        if not table.transaction.is_replicated_write():
+            return None
+        was_in_loop = table.has_read_items and self.counts_as_read(table, value, is_get=False)
+        if not (name in table.updated or was_in_loop):
+            return False
+        return _looks_added_to(table.fetch(name), value)
+
+    def awaits_default(self, view: StoreView, name: str | None) -> bool:
+        """Only if its factory varies."""
+        names = dict.keys(view.data) if name is None else [name]
+        return any(item_lacks_varying(view.form_of(key), view.raw(key)) for key in names)
+
+    def refuses_gaps(self, arguments: Iterable[tuple[ValueType | None, object]]) -> bool:
+        """Only if its factory varies."""
+        return any(form and word_lacks_varying(form, word) for form, word in arguments)
+
+
+def _looks_added_to(old: Any, new: Any) -> bool:
+    if old is None or isinstance(new, (bool, Enum)):
+        return False
+    if isinstance(new, (list, set, dict, bytearray)):
+        return new is old
+    if isinstance(new, TEXTS):
+        return type(new) is type(old) and len(new) > len(old) and new[: len(old)] == old
+    return hasattr(new, "__add__") or hasattr(new, "__iadd__")

@@ -1,0 +1,54 @@
+"""What machines do at an agreement level. No other module of `machines` compares levels.
+
+A running command asks `transaction.rules`. The level may have changed since the last command
+began, so code that also runs between commands asks `transaction.current_rules()`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, TypeAlias
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast.machines._values.value_type import ValueType
+
+# A `StoreView` or a `StoredDict`. Their modules import this one.
+AnyView: TypeAlias = Any
+
+
+class MachineRules:
+    """The rules of one level. `_commands.state.rules` explains the flags.
+
+    The methods are steps that earlier levels take differently, in a subclass in `_legacy`.
+    """
+
+    def __init__(self, level: int) -> None:
+        # One node runs a write, and the log carries its changes. Otherwise an old log is replayed.
+        self.computes_writes = level >= LEVEL_MIN
+        self.names_timers = level >= rules.NAMED_TIMERS
+        self.keeps_removed_fields = level >= rules.REMOVED_FIELDS
+        self.records_timer_calls = level >= rules.TIMER_CALLS
+        self.refuses_renumbered_calls = level >= rules.RENUMBERED_CALLS
+        self.tells_true_in_unions = level >= rules.TRUE_IN_UNIONS
+        self.has_exact_values = level >= rules.EXACT_VALUES
+        self.has_exact_queries = level >= rules.EXACT_QUERIES
+        self.stores_defaults_for_reads = level >= rules.DEFAULTS_FOR_READS
+        self.hashes_fills = level >= rules.HASHED_FILLS
+        self.refuses_unusable_bounds = level >= rules.UNUSABLE_BOUNDS
+
+    def counts_as_read(self, table: AnyView, value: object, is_get: bool) -> bool:
+        """Whether `get`, or else `setdefault`, lets a later assignment keep an item's expiry."""
+        return True
+
+    def overrule_expiry(self, table: AnyView, name: str, value: object) -> bool | None:
+        """Whether an assignment keeps an item's expiry. None leaves that to `expiry`."""
+        return None
+
+    def awaits_default(self, view: AnyView, name: str | None) -> bool:
+        """Whether an item that lacks a generated default must wait. None stands for any item."""
+        return True
+
+    def refuses_gaps(self, arguments: Iterable[tuple[ValueType | None, object]]) -> bool:
+        """Whether a call is refused whose arguments lack a generated default."""
+        return True
