@@ -139,7 +139,8 @@ class Machines:
                 f"{kind.__name__}.__init__ cannot use the state: give the fields their defaults in "
                 "the class, and do not make it a dataclass"
             ) from error
-        title, key = kind.machine_name, changed_key(kind)
+        title = kind.machine_name
+        key = changed_key(kind)
         fields = StoredFields(
             title, transaction, {**shape.fields, **shape.implicit}, shape.defaults,
         )  # fmt: skip
@@ -197,7 +198,8 @@ class Machines:
         lineage = lineages.get(kind.machine_name)
         if lineage is None:
             return self.find(kind)
-        wanted, transaction = kind.machine_version or 1, self._transaction
+        wanted = kind.machine_version or 1
+        transaction = self._transaction
         try:
             machine = lineage.admit_other(lineages[caller], wanted)
             if lineage.conflict:
@@ -222,7 +224,8 @@ class Machines:
         It raises TryAgain until all items have this class's version. With `patience`, the arguments
         of `Machine.wait`, it waits for that version instead, and items are converted on the fly.
         """
-        machine, lineage = self.find(kind), self.versions.lineages[kind.machine_name]
+        machine = self.find(kind)
+        lineage = self.versions.lineages[kind.machine_name]
         release = lineage.newest
 
         def admit(name: str) -> bool:

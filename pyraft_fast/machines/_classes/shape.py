@@ -48,7 +48,8 @@ logger = get_logger(__name__)
 
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
 NONE: Final = inspect.Parameter.empty  # in place of a default
-VERSION: Final = "@version"  # of the state, among the fields of a machine that states one
+# The field with the state's version, in a machine that states one.
+VERSION: Final = "@version"
 # `_inspect` changes the class that another thread would walk.
 _INSPECTING: Final = threading.RLock()
 
@@ -67,7 +68,8 @@ class Method(NamedTuple):
     """One command of a machine; `more` is its `*args` parameter."""
 
     name: str  # as clients call it, in lower case
-    function: Callable[..., Any]  # of the class
+    # The function as its class defines it.
+    function: Callable[..., Any]
     is_write: bool
     waits: bool
     grows: bool
@@ -101,11 +103,11 @@ class Method(NamedTuple):
     @property
     def numbers(self) -> dict[str, set[int]]:
         """The numbers by which the members of its enums are sent, by their names."""
-        found: dict[str, set[int]] = defaultdict(set)
+        numbers: dict[str, set[int]] = defaultdict(set)
         for cls in {cls for form in (*self.forms, self.answer) for cls in form.traits.enums}:
             for name, member in cls.__members__.items():
-                found[name] |= {member.value} if isinstance(member.value, int) else set()
-        return found
+                numbers[name] |= {member.value} if isinstance(member.value, int) else set()
+        return numbers
 
     @property
     def least(self) -> int:
@@ -134,7 +136,8 @@ class Method(NamedTuple):
     @property
     def positional(self) -> Callable[..., Any]:
         """The function, with all parameters in the order of a command's words."""
-        function, keywords = with_fresh_defaults(self.function), self.keywords
+        function = with_fresh_defaults(self.function)
+        keywords = self.keywords
         count = 1 + len(self.parameters) - len(keywords)
 
         def call(*args: Any) -> Any:
@@ -180,7 +183,8 @@ class Shape(NamedTuple):
     """A machine's state and commands. Fields have the names under which they are stored."""
 
     kind: type[Machine]
-    tables: Mapping[str, tuple[ValueType, ValueType]]  # of keys and values
+    # The types of each table's keys and values.
+    tables: Mapping[str, tuple[ValueType, ValueType]]
     fields: dict[str, ValueType]
     defaults: dict[str, Any]  # as they are stored
     methods: Mapping[str, Method]  # by the name in the class
@@ -232,13 +236,13 @@ class Shape(NamedTuple):
 
     def code(self, method: Method) -> int:
         """A fingerprint of a command's code and of the types in the state."""
-        found = fingerprint(method.function)
+        total = fingerprint(method.function)
         forms = [form.declared for form in self.forms]
         classes = dict.fromkeys(cls for form in forms for cls in fingerprinted(form))
         types = [repr(form.kind) for form in forms] + [*map(repr, self.indexes.values())]
         for cls in classes:
-            found += fingerprint(cls)
-        return (found + zlib.crc32(" ".join(types).encode())) % (2**32 - 1) + 1 if found else 0
+            total += fingerprint(cls)
+        return (total + zlib.crc32(" ".join(types).encode())) % (2**32 - 1) + 1 if total else 0
 
 
 def shape_of(kind: type[Machine]) -> Shape:
@@ -318,8 +322,11 @@ class StateFields:
 
     def add(self, attribute: str, hint: Any, annotated: Any) -> None:
         """Add a field. `annotated` is its type with the metadata."""
-        kind, origin, (annotated, stored) = self._kind, get_origin(hint), split(annotated)
-        where, default = f"{kind.__name__}.{attribute}", _default(kind, attribute)
+        kind = self._kind
+        origin = get_origin(hint)
+        (annotated, stored) = split(annotated)
+        where = f"{kind.__name__}.{attribute}"
+        default = _default(kind, attribute)
         name = (stored and stored.name) or attribute
         if name in self.names.values():
             raise ConfigError(f"{where}: another field is stored as {name!r}")
@@ -363,7 +370,8 @@ class StateFields:
     def drop(self, path: str) -> bool:
         """Note an entry of `drops` such as "tickets[].legacy". False for a whole field."""
         first = re.split(r"[.[]", path)[0]
-        name, rest = self.names.get(first, first), path[len(first) :]
+        name = self.names.get(first, first)
+        rest = path[len(first) :]
         if name in self.tables and rest.startswith("[]") and "." in rest:
             self.tables[name][1].traits.dropped.add(rest[2:])
         elif name in self.fields and "." in rest:
@@ -420,7 +428,8 @@ def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
 
     A base with another name and no version is a mixin.
     """
-    version, earlier = kind.machine_version, set[type]()
+    version = kind.machine_version
+    earlier = set[type]()
     for base in kind.__mro__[1:]:
         stated = getattr(base, "machine_version", version)
         if stated != version and (stated or getattr(base, "machine_name", "") == kind.machine_name):
@@ -471,9 +480,14 @@ def _repeated_steps(kind: type[Machine], fields: Collection[str]) -> Iterator[tu
     A new version often starts as a copy of the last one's file, with its migration still in it.
     """
 
-    def traits(one: Converter) -> tuple[Any, ...]:
-        function = one.function
-        return one.field, function.__name__, fingerprint(function), str(function.__annotations__)
+    def traits(converter: Converter) -> tuple[Any, ...]:
+        function = converter.function
+        return (
+            converter.field,
+            function.__name__,
+            fingerprint(function),
+            str(function.__annotations__),
+        )
 
     for earlier in (cls for cls in kind.machine_earlier if getattr(cls, "machine_version", 0) > 1):
         before = [traits(converter) for _, converter in _converters(earlier)]
@@ -532,10 +546,11 @@ def _check_rest(kind: type[Machine], known: set[str]) -> None:
 
 def _wraps_command(name: str, value: Any) -> bool:
     inner = [inspect.getattr_static(value, "__wrapped__", None)]
-    for cell in value.__closure__ or () if isinstance(value, FunctionType) else ():
-        with suppress(ValueError):  # the cell is empty
-            inner.append(cell.cell_contents)
-    return any(type(one) is Command and one.__name__ == name for one in inner)
+    if isinstance(value, FunctionType):
+        for cell in value.__closure__ or ():
+            with suppress(ValueError):  # the cell is empty
+                inner.append(cell.cell_contents)
+    return any(type(wrapped) is Command and wrapped.__name__ == name for wrapped in inner)
 
 
 def _check_plain(function: Callable[..., Any], called: str) -> None:
@@ -558,7 +573,8 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
                 f"{called}: annotate the type of {declared.name!r}, as in {declared.name}: str"
             )
         what = f"{called}: {declared.name}"
-        hint, full = hints[declared.name], bind(annotated[declared.name], kind, name)
+        hint = hints[declared.name]
+        full = bind(annotated[declared.name], kind, name)
         form = ValueType(bind(hint, kind, name), what, hint, full, is_argument=True)
         intake = intake_of(form, what)
         parameter = Parameter(
@@ -578,12 +594,13 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         for name, parameter in signature.parameters.items()
         if parameter.kind is parameter.KEYWORD_ONLY
     ]
-    given = [
+    typed_parameters = [
         parameter.replace(annotation=annotated[parameter.name])
         for parameter in [*signature.parameters.values()][1:]
     ]
     signature = signature.replace(
-        parameters=given, return_annotation=annotated.get("return", signature.return_annotation)
+        parameters=typed_parameters,
+        return_annotation=annotated.get("return", signature.return_annotation),
     )
     returned = _with_names(command.method, "return", hints.get("return", Any), called)
     answer = ValueType(bind(returned, kind, name), f"{called}, its answer")
@@ -615,16 +632,22 @@ def _since(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> i
 
 def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method:
     """Keep `since` from serving a version whose CELLO would arrive as VIOLA."""
-    classes, numbers, last, member = [kind], method.numbers, 0, ""
-    for later in classes if numbers else ():
-        earlier = (cls for cls in later.machine_earlier if hasattr(cls, "machine_version"))
-        classes += [cls for cls in earlier if cls not in classes]
+    classes = [kind]
+    numbers = method.numbers
+    last = 0
+    member = ""
+    if numbers:
+        for later in classes:
+            earlier = (cls for cls in later.machine_earlier if hasattr(cls, "machine_version"))
+            classes += [cls for cls in earlier if cls not in classes]
     for cls in classes[1:]:
-        old, version = shape_of(cls).methods.get(name), cls.machine_version or 1
+        old = shape_of(cls).methods.get(name)
+        version = cls.machine_version or 1
         if old is not None and last < version < kind.machine_version and method.serves(version):
             for other, sent in old.numbers.items():
                 if sent and numbers.get(other) and sent.isdisjoint(numbers[other]):
-                    last, member = version, other
+                    last = version
+                    member = other
     if not last:
         return method
     logger.warning(

@@ -172,17 +172,19 @@ class TimerTable(StoredDict):
             raise AttributeError(f"a timer can only call a @write, and {command!r} is none")
 
         def set_timer(*args: Any, **kwargs: Any) -> None:
-            method, transaction = self._writes[command], self.transaction
+            method = self._writes[command]
+            transaction = self.transaction
             words = method.words(args, kwargs, is_stored=True)[1:]
             self._arguments(command, words)  # a mistake shows now, and not when the timer is due
             if transaction.has_unknown:
-                given = method.signature.bind(*args, **kwargs)
-                given.apply_defaults()
-                values = [*given.args, *given.kwargs.values()]
+                bound = method.signature.bind(*args, **kwargs)
+                bound.apply_defaults()
+                values = [*bound.args, *bound.kwargs.values()]
                 for form, at in _with_records(method, words):
                     data = decode(encode(words[at]))
                     words[at] = transaction.unknown.restore(None, form, data, values[at])
-            timer, firing = Timer(command, words, due, 0, "", clock), self._firing
+            timer = Timer(command, words, due, 0, "", clock)
+            firing = self._firing
             if firing is not None and firing.command == command and due <= self._due(firing):
                 timer.due = self._now  # or it would stay ahead of all later timers for ever
             self[self._new_key() if key is None else key] = timer
@@ -221,7 +223,8 @@ class TimerTable(StoredDict):
         _check_due(timer)
         if timer.command not in self._writes:
             return timer
-        words, forms = [*timer.arguments], self._writes[timer.command].forms
+        words = [*timer.arguments]
+        forms = self._writes[timer.command].forms
         for at, word in enumerate(words):
             if forms and word is not None:  # an old enum's member counts by its name
                 words[at] = plain(forms[min(at, len(forms) - 1)].root.lower(word, CONVERTED_CALL))
@@ -237,8 +240,10 @@ class TimerTable(StoredDict):
 
     def completed(self, stored: bytes) -> bytes:
         """A stored timer with every field of the records in its arguments. Raises CommandError."""
-        timer, unknown = decode(stored), UnknownFields()
-        command, words = timer["command"], timer["arguments"]
+        timer = decode(stored)
+        unknown = UnknownFields()
+        command = timer["command"]
+        words = timer["arguments"]
         values = self._arguments(command, decode(encode(words)))
         for form, at in _with_records(self._writes[command], words):
             if form.traits.has_defaults:
@@ -259,7 +264,8 @@ class TimerTable(StoredDict):
         if error:
             pause = timedelta(seconds=min(2 ** min(timer.failures, 20), RETRY_SECONDS_MAX))
             timer.due, timer.failures = self._now + pause, timer.failures + 1
-            timer.error, timer.clock = error, self._clock
+            timer.error = error
+            timer.clock = self._clock
             if len(encode(timer)) > ITEM_BYTES_MAX:  # the failure must still count
                 timer.error = ""
             return True
@@ -303,13 +309,13 @@ class TimerTable(StoredDict):
 
     def misfits(self) -> Counter[str]:
         """Why timers would fail before their write begins, and how many for each reason."""
-        found: Counter[str] = Counter()
+        reasons: Counter[str] = Counter()
         for timer in self.values():
             try:
                 self._arguments(timer.command, timer.arguments)
             except CommandError as error:
-                found[re.sub(r", not .*?: ", ": ", str(error))] += 1
-        return Counter(dict(found.most_common(REASONS_MAX)))
+                reasons[re.sub(r", not .*?: ", ": ", str(error))] += 1
+        return Counter(dict(reasons.most_common(REASONS_MAX)))
 
     def orphans(self) -> Iterator[tuple[str, int]]:
         """The commands that this class lacks, and how many timers wait for each."""
@@ -321,7 +327,8 @@ class TimerTable(StoredDict):
 
     def _held_keys(self) -> list[str]:
         """The keys with a hold of their own, which outlasts a timer that the program cancels."""
-        prefix, holds = hold_name(self.title, ""), holds_of(self.transaction.databases)
+        prefix = hold_name(self.title, "")
+        holds = holds_of(self.transaction.databases)
         return [name.removeprefix(prefix) for name in holds if name.startswith(prefix)]
 
     def counts(self) -> dict[str, Any]:
@@ -344,7 +351,8 @@ class TimerTable(StoredDict):
                 keys += self._by_command.keys((name, 1), name, limit=PAGE_TIMERS - len(keys))
         else:
             page = self._by_due.page_items(after=which, limit=PAGE_TIMERS)
-            keys, cursor = [key for key, _ in page.items], page.next
+            keys = [key for key, _ in page.items]
+            cursor = page.next
         return {"timers": [*map(self._shown, keys)], "next": cursor}
 
     def _shown(self, key: str) -> dict[str, Any]:
@@ -359,11 +367,13 @@ class LaterCalls:
     """The proxy that `after` and `at` return. Calling one of its attributes sets the timer."""
 
     def __init__(self, setter: Callable[[str], Callable[..., None]]) -> None:
-        self.__setter, self.__is_used = setter, False
+        self.__setter = setter
+        self.__is_used = False
 
     def __getattr__(self, name: str) -> Callable[..., None]:
         self.__is_used = True  # an AttributeError says enough
-        set_timer, self.__is_used = self.__setter(name), False
+        set_timer = self.__setter(name)
+        self.__is_used = False
 
         def call(*args: Any, **kwargs: Any) -> None:
             self.__is_used = True
@@ -398,9 +408,9 @@ def commands_in(table: StoredDict, skipped: Container[str] = ()) -> Counter[str]
 def _distinct(index: Index[Timer], field: str) -> Iterator[str]:
     """The values of an index's first field."""
     low = ""
-    while found := index.values(low=low, limit=1):
-        yield getattr(found[0], field)
-        low = getattr(found[0], field) + "\0"
+    while timers := index.values(low=low, limit=1):
+        yield getattr(timers[0], field)
+        low = getattr(timers[0], field) + "\0"
 
 
 def _with_records(method: Any, words: list[Any]) -> Iterator[tuple[ValueType, int]]:
@@ -413,7 +423,8 @@ def _with_records(method: Any, words: list[Any]) -> Iterator[tuple[ValueType, in
 
 def _refuse_renamed(command: str, record: Record) -> None:
     """Raise CommandError if a field would take its default while the data have another name."""
-    given, codec = record.codec.by_name(record.data), record.codec
+    given = record.codec.by_name(record.data)
+    codec = record.codec
     lacking = [
         pair for pair in codec.fields if not (pair[0].stored_name in given or pair[0].own_name)
     ]

@@ -156,8 +156,8 @@ class Index(Generic[V]):
             if not 0 < len(value) <= fields_left or any(field is None for field in value):
                 return None
         bound = None if value is ... else value
-        found: list[V] = self._query(bound, bound).values(False, 1, 0)
-        return found[0] if found else None
+        matches: list[V] = self._query(bound, bound).values(False, 1, 0)
+        return matches[0] if matches else None
 
     @_warning_of_lone_bound
     def page(

@@ -61,11 +61,11 @@ class Entries:
 def _all_between(
     entries: EntrySet, first: bytes, end: bytes, reverse: bool = False, has_none: bool = False
 ) -> Iterator[bytes]:
-    while found := take(entries, first, end, reverse, PAGE_ENTRIES, has_none):
-        yield from found
-        if len(found) < PAGE_ENTRIES:
+    while page := take(entries, first, end, reverse, PAGE_ENTRIES, has_none):
+        yield from page
+        if len(page) < PAGE_ENTRIES:
             return
-        first, end = rest_of(first, end, reverse, found[-1])
+        first, end = rest_of(first, end, reverse, page[-1])
 
 
 class Indexer(View):
@@ -78,15 +78,18 @@ class Indexer(View):
         self.is_ready = False  # `prepare` has nothing to do
         self.watched_fields: dict[str, Any] | None = None  # see `FieldWatch`
         self._layers: list[Layer] = []  # those of the indexes' changes in flight
-        self._readers: list[Callable[[Any, Purpose], Any]] = []  # of indexed fields, the best first
+        # The ways to read the indexed fields, the best first.
+        self._readers: list[Callable[[Any, Purpose], Any]] = []
         self._notes = noting()
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
         # The fields that could differ the next time: generated defaults, and properties.
         self._kept: dict[str, Any] = {}
         self._incomplete: set[str] = set()  # the items that lack such a default
         self._parts: dict[str, Codec] = {}  # each reads one indexed field of a record
-        self._paths: list[tuple[str, ...]] = []  # of all indexed fields, if one is a property
-        self._failures: list[str] = []  # of the properties that were evaluated last
+        # The paths of all indexed fields, if one is a property.
+        self._paths: list[tuple[str, ...]] = []
+        # The errors of the properties that were evaluated last.
+        self._failures: list[str] = []
         self._has_failed = False  # the item that was read last is unreadable
         self._has_warned = False
 
@@ -97,7 +100,9 @@ class Indexer(View):
         columns = [column for order in self.orders for column in order.layout.columns]
         paths = [column.path for column in columns]
         self._paths = paths if any(column.has_property for column in columns) else []
-        used = [(column.path, one.bit) for one in self.orders for column in one.layout.columns]
+        used = [
+            (column.path, index.bit) for index in self.orders for column in index.layout.columns
+        ]
         self.watched_fields = None if self._paths else watched_fields(used)
         part = projection(self.table.form.codec, paths)
         self._readers = [lambda stored, notes: part.lift(decode(stored), notes), self._read_all]
@@ -105,15 +110,20 @@ class Indexer(View):
             self._readers.reverse()
         if type(part) is RecordCodec and part.cls is dict:
             self._parts = {
-                name: projection(self.table.form.codec, [one for one in paths if one[0] == name])
+                name: projection(self.table.form.codec, [path for path in paths if path[0] == name])
                 for name, *_ in paths
             }
 
     def _clear(self) -> None:
         for order in self.orders:
-            order.sorted, order.gaps, order.in_flight = SortedEntries(), {}, None
-        self.is_ready, self._layers = False, []
-        self._indexed, self._kept, self._incomplete = {}, {}, set()
+            order.sorted = SortedEntries()
+            order.gaps = {}
+            order.in_flight = None
+        self.is_ready = False
+        self._layers = []
+        self._indexed = {}
+        self._kept = {}
+        self._incomplete = set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
         """A sample sort: the pages of a sample are the buckets, and each is sorted by itself."""
@@ -203,13 +213,14 @@ class Indexer(View):
 
     def staged(self, order: Entries) -> EntrySet:
         """The entries of an index, with the changes in flight if the command runs on the stage."""
-        overlay, layer = self.table.overlay, order.in_flight
+        overlay = self.table.overlay
+        layer = order.in_flight
         if overlay is None or not overlay.items:
             return order.sorted
         if layer is None or not overlay.is_followed(order, layer.unseen):
             layer = order.in_flight = Layer(order.sorted)
             layer.unseen = overlay.follow(order)
-            self._layers = [one.in_flight for one in self.orders if one.in_flight is not None]
+            self._layers = [index.in_flight for index in self.orders if index.in_flight is not None]
         unseen, layer.unseen = layer.unseen, set()  # if we are interrupted, the layer starts over
         for name in unseen:
             if name in overlay.items:
@@ -224,9 +235,12 @@ class Indexer(View):
         return layer
 
     def _refresh(self, names: Iterable[str]) -> None:
-        indexed, table, notes = self._indexed, self.table, self._notes
+        indexed = self._indexed
+        table = self.table
+        notes = self._notes
         for name in names:
-            old, new = indexed.get(name), table.raw(name)
+            old = indexed.get(name)
+            new = table.raw(name)
             if old is new:
                 continue
             for layer in self._layers:
@@ -241,7 +255,8 @@ class Indexer(View):
                     order.gaps.pop(name, None)
                 del indexed[name]
             if new is not None:
-                after, indexed[name] = self.part_of_stored(name, new), new
+                after = self.part_of_stored(name, new)
+                indexed[name] = new
                 if notes.lacks_generated:
                     self._incomplete.add(name)
                     self.is_ready = False
@@ -300,11 +315,15 @@ class Indexer(View):
                 self.table.fetch(name)  # raises, unless the command has replaced the item
 
     def check(self) -> None:
-        for name, stored in self.table.changes.items() if self._paths else ():
-            # Items that failed before the index existed can still be edited.
-            if (failure := self._failure(stored)) and not self._failure(self.table.before(name)):
-                command, title = self.table.transaction.command, self.table.title
-                raise CommandError(f"{command} cannot index {title}[{name!r}]: {failure}")
+        if self._paths:
+            for name, stored in self.table.changes.items():
+                # Items that failed before the index existed can still be edited.
+                if (failure := self._failure(stored)) and not self._failure(
+                    self.table.before(name)
+                ):
+                    command = self.table.transaction.command
+                    title = self.table.title
+                    raise CommandError(f"{command} cannot index {title}[{name!r}]: {failure}")
         for order in self.orders:
             if order.is_unique:
                 self._check_unique(order)
@@ -317,7 +336,8 @@ class Indexer(View):
         return next(iter(self._failures), "")
 
     def _check_unique(self, order: Entries) -> None:
-        table, changes = self.table, self.table.changes
+        table = self.table
+        changes = self.table.changes
         owners: dict[bytes, list[str]] = {}
         for name, stored in changes.items():
             if stored is not None:
@@ -345,5 +365,6 @@ class Indexer(View):
                     f"another item of {table.title} has the same {order.layout.title}: the key "
                     f"{key!r:.100}, in the index {order.name}"
                 )
-                error.index, error.key = order.name, key
+                error.index = order.name
+                error.key = key
                 raise error

@@ -21,7 +21,8 @@ from pyraft_fast.machines._values.leaves import standard
 if TYPE_CHECKING:
     from pyraft_fast.machines._indexes.indexer import Entries, Indexer
 
-SCAN_ITEMS_MAX: Final = 1000  # that one page passes to `where`, unless its limit is higher
+# One page passes this many items to `where`, unless its limit is higher.
+SCAN_ITEMS_MAX: Final = 1000
 FILTERED_ENTRIES_MIN: Final = 16  # taken at a time, after some were filtered out
 
 
@@ -31,8 +32,11 @@ class Query:
     def __init__(
         self, indexer: Indexer, order: Entries, low: Any, high: Any, equal: tuple[Any, ...]
     ) -> None:
-        self._indexer, self._order, self._table = indexer, order, indexer.table
-        table = self._table  # which has a type in the .pxd
+        self._indexer = indexer
+        self._order = order
+        self._table = indexer.table
+        # The field has a type in the .pxd.
+        table = self._table
         table.walk()
         if not self._indexer.is_ready or table.transaction.walk_max:
             indexer.prepare(order)
@@ -63,22 +67,25 @@ class Query:
             first, last = first or b"", last or b""
         if last.startswith(first):  # None sorts first, but "due until noon" does not mean "never"
             first = last[: len(first) + 1]
-        self._first, self._end = first, last + TOP
+        self._first = first
+        self._end = last + TOP
 
-    def _bound(self, equal: tuple[Any, ...], given: Any) -> bytes | None:
+    def _bound(self, equal: tuple[Any, ...], bound: Any) -> bytes | None:
         """The sort keys of a subscript, and of a bound for the next fields up to its first None.
 
         Returns None if they have other types than the fields.
         """
         layout = self._order.layout
-        steps, kinds = layout.steps, layout.kinds
-        prefix, parts = b"", equal + (tuple(given) if isinstance(given, tuple) else (given,))
+        steps = layout.steps
+        kinds = layout.kinds
+        prefix = b""
+        parts = equal + (tuple(bound) if isinstance(bound, tuple) else (bound,))
         if not steps and parts != (None,):
             raise TypeError("an index by key takes no value or range; look the key up in its dict")
         for at in range(len(parts)):
             part = parts[at]
             if at == len(steps) or (part is None and at >= len(equal)):
-                if given is not None:
+                if bound is not None:
                     self._refuse_unused(parts, at)
                 break
             if part != part:
@@ -121,7 +128,8 @@ class Query:
 
     def _use_assigned(self, assigned: Any) -> None:
         """Sort the items of an ordinary dict. It reports no changes, so each query does that."""
-        indexer, entries = self._indexer, SortedEntries()
+        indexer = self._indexer
+        entries = SortedEntries()
         self._assigned = {self._table.name_of(key): value for key, value in assigned.items()}
         for name, value in self._assigned.items():
             for entry in indexer.entries_of_object(self._order, name, value):
@@ -161,40 +169,46 @@ class Query:
 
     def _entries(self, reverse: bool, limit: int) -> list[bytes]:
         """The first entries of items that exist."""
-        own, layer, first, end = self._own, self._layer, self._first, self._end
+        own = self._own
+        layer = self._layer
+        first = self._first
+        end = self._end
         if own is None or layer is None or not (layer.removed or layer.has_due):
             return take(self._source, first, end, reverse, limit, self._has_none)
-        found: list[bytes] = []
+        existing: list[bytes] = []
         wanted = limit
         while True:
             some = take(layer, first, end, reverse, wanted, self._has_none)
-            found += self._existing(some, own, layer)
-            if len(some) < wanted or len(found) >= limit:
-                return found[:limit]
+            existing += self._existing(some, own, layer)
+            if len(some) < wanted or len(existing) >= limit:
+                return existing[:limit]
             first, end = rest_of(first, end, reverse, some[-1])
-            wanted = max(limit - len(found), FILTERED_ENTRIES_MIN)
+            wanted = max(limit - len(existing), FILTERED_ENTRIES_MIN)
 
     def _existing(self, entries: list[bytes], own: OwnChanges, layer: OwnLayer) -> list[bytes]:
         """Filter out removed and expired items, and keep later queries from meeting them again."""
-        table, found, due_count = self._table, [], 0
+        table = self._table
+        existing = []
+        due_count = 0
         removed = set()
         for entry in entries:
             name = name_in(entry)
             if name in layer.removed:
                 removed.add(name)
             elif not layer.has_due or table.exists(name):
-                found.append(entry)
+                existing.append(entry)
             else:
                 due_count += 1
         for name in removed:
             own.hide_removed(self._order, layer, name)
         if due_count:
             own.hide_due(self._order, layer, due_count)
-        return found
+        return existing
 
     def count(self) -> int:
         """How many entries there are."""
-        own, layer = self._own, self._layer
+        own = self._own
+        layer = self._layer
         if own is not None and layer is not None:
             if layer.removed:
                 for name in list(layer.removed):
@@ -225,7 +239,8 @@ class Query:
             except (TypeError, ValueError, ArithmeticError):
                 raise InvalidCursor(f"{after!r:.100} is not a cursor of this index") from None
         scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)
-        entries, items = self._entries(reverse, scanned_max + 1), []
+        entries = self._entries(reverse, scanned_max + 1)
+        items = []
         for scanned, entry in enumerate(entries, 1):
             name = name_in(entry)
             if where is None or where(self.fetch(name)):
@@ -235,7 +250,8 @@ class Query:
         return items, None
 
     def _cursor(self, entry: bytes, name: str) -> str:
-        indexer, table = self._indexer, self._table
+        indexer = self._indexer
+        table = self._table
         is_own = self._layer is not None and name in self._layer.items
         if is_own or self._assigned is not None:
             part = indexer.indexed_part_of_copy(self.fetch(name))

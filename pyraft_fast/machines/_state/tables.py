@@ -71,7 +71,8 @@ class StoredFields(StoreView):
         super().__init__(title, transaction)
         self.forms = self.codecs = forms
         self.defaults = defaults  # as they are stored
-        self.attributes: dict[str, str] = {}  # of the machine, by stored name, where they differ
+        # The machine's attributes by their stored names, where the two differ.
+        self.attributes: dict[str, str] = {}
         self.default_of: Callable[[str], Any] = self._default_of
 
     def _default_of(self, name: str) -> Any:
@@ -125,8 +126,10 @@ class StoredDict(StoreView):
         )
         self.is_simple = form.is_simple
         self.simple_kind = form.kind if form.is_simple else None
-        self.attribute = title.partition(".")[2]  # of the machine
-        self.kind = None if form.has_limits else form.kind  # of values that need no check
+        # The machine's attribute for this table.
+        self.attribute = title.partition(".")[2]
+        # Values of this class need no check.
+        self.kind = None if form.has_limits else form.kind
         self.spellings = Spellings(self) if names.traits.has_spellings else None
         self.is_iterated = self.has_read_items = False  # by the running command
         self.resizes = 0  # changes when it gains or loses a key, or the command ends

@@ -97,7 +97,8 @@ class MachineTransaction:
         self.is_open = False
         self.is_write = False
         self.is_snapshot = False  # one read stays open, so it must not collect its copies
-        self.thread = 0  # in which the stage runs
+        # The stage runs in this thread.
+        self.thread = 0
         # These remove what a command has left in a machine outside its state; see `_attributes`.
         self.resets: dict[Any, Callable[[], Any]] = {}
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
@@ -119,7 +120,8 @@ class MachineTransaction:
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
         self.cluster = cluster  # the id of the node's cluster, or 0 until it is known
         self.in_direct_read = in_direct_read  # whether it runs in its caller's thread
-        self.refuse_nested, self.unreadable = _refuse_nested, _unreadable
+        self.refuse_nested = _refuse_nested
+        self.unreadable = _unreadable
 
     def adopt_decimals(self) -> None:
         """From now on, give every command a copy of this thread's decimal context."""
@@ -134,7 +136,8 @@ class MachineTransaction:
             self.end()
         self.command = command
         self.is_write = is_write
-        self.looks, self.waited = [] if may_wait else None, None
+        self.looks = [] if may_wait else None
+        self.waited = None
         self.follow_level()
         if self.resets:
             for reset in self.resets.values():
@@ -393,7 +396,8 @@ class StoreView:
 
     def _decode(self, name: str, stored: Any) -> Any:
         """A private copy of a stored value. It is held if the command can change it in place."""
-        form, notes = self.codec_of(name), self.transaction.fetching
+        form = self.codec_of(name)
+        notes = self.transaction.fetching
         notes.lacks_generated = notes.has_unknown = False
         try:
             value = form.fetch(stored, notes)
@@ -537,7 +541,8 @@ class StoreView:
             stored = self._encode(form, value, before)
         # After `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
         if form.classes and self.transaction.has_unknown:
-            place, is_new = (self.title, name), name in self.removed
+            place = (self.title, name)
+            is_new = name in self.removed
             is_legacy = not self.transaction.rules.has_exact_values
             stored = self.transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
         if form.has_fallbacks and before is not None and form.is_misread(before):
@@ -546,7 +551,8 @@ class StoreView:
 
     def _note_replaced(self, form: ValueType, name: str) -> None:
         """Look for unknown fields in an item that the write replaces, and need not have fetched."""
-        transaction, notes = self.transaction, self.transaction.fetching
+        transaction = self.transaction
+        notes = self.transaction.fetching
         if transaction.has_unknown and (self.title, name) in transaction.unknown.items:
             return
         stored = self.found(name)
@@ -572,7 +578,8 @@ class StoreView:
 
     def capture(self, captured: list[Any]) -> None:
         """Describe the changes for `take`, in which every changed item loses its expiry."""
-        changes, deadlines = dict(self.changes), {}
+        changes = dict(self.changes)
+        deadlines = {}
         if self.held and self.has_deadlines():
             for name in self.held:
                 if name in changes and name not in self.set_names:
@@ -603,7 +610,8 @@ class StoreView:
 
     def _write(self, store: Store) -> None:
         """Replaced items lose their expiry; items changed in place keep it."""
-        data, ends = self.data, self.ends
+        data = self.data
+        ends = self.ends
         for name, stored in self.changes.items():
             if stored is None:
                 store.delete(name)

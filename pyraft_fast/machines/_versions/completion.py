@@ -61,11 +61,13 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
             size += len(name) + len(stored) + len(completed)
         if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
             yield count, view.title, items
-            items, size = [], 0
+            items = []
+            size = 0
 
 
 def _completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
-    form, notes = view.form_of(name), noting()
+    form = view.form_of(name)
+    notes = noting()
     completed = view.with_first(name, stored)
     form.fetch(completed, notes)
     if is_urgent and not notes.lacks_generated:

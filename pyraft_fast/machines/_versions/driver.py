@@ -43,10 +43,12 @@ from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import step_words
 
 POLL_SECONDS: Final = 0.005
-STEP_SECONDS: Final = 0.005  # of converting per entry
+# The time spent converting for one entry.
+STEP_SECONDS: Final = 0.005
 LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
-SWITCH_ITEMS: Final = 100  # that are left for the switch to convert
+# This many items are left for the switch to convert.
+SWITCH_ITEMS: Final = 100
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
 REHEARSED, CONVERTED, PREPARED = 1, 2, 3  # how far a migration has come
 FAILED: Final = "its migration failed: "
@@ -59,17 +61,20 @@ class MigrationDriver:
         self, lineage: Lineage, cluster: MigrationHost, executor: Executor,
         drivers: Callable[[], Iterable[MigrationDriver]],
     ) -> None:  # fmt: skip
-        self._lineage, self._executor = lineage, executor
+        self._lineage = lineage
+        self._executor = executor
         self._cluster = cluster
         self._drivers = drivers
         self._step = 0  # such as REHEARSED, during a migration
         self._job: Job | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
-        self._serial = 0  # of the catalog entry that the job's next step rests on
+        # The job's next step rests on the catalog entry with this serial number.
+        self._serial = 0
         self._unblocked: set[str] = set()  # the fields that `_unblock` has done in this rollout
         self.is_switching = False
-        self.progress = ""  # of a job that the catalog does not show
+        # The progress of a job that the catalog does not show.
+        self.progress = ""
 
     def start(self) -> None:
         """Do whatever is due, unless a job is running."""
@@ -82,7 +87,8 @@ class MigrationDriver:
         if self._job is not None and self._timer is not None:
             self._timer.cancel()
             self._job.close()
-            self._job, self.progress = None, ""
+            self._job = None
+            self.progress = ""
 
     def _resume(self) -> None:
         seconds = self._timer = None
@@ -93,7 +99,8 @@ class MigrationDriver:
             pass  # the next tick starts over from what the catalog says
         finally:
             if seconds is None:
-                self._job, self.progress = None, ""
+                self._job = None
+                self.progress = ""
             else:
                 self._timer = self._cluster.loop.call_later(seconds, self._resume)
 
@@ -104,9 +111,11 @@ class MigrationDriver:
         return all(offer is not None and offer.code == release.code for offer in offers)
 
     def _run(self) -> Job:
-        lineage, loop = self._lineage, self._cluster.loop
+        lineage = self._lineage
+        loop = self._cluster.loop
         while (job := self._due()) is not None:
-            began, self._serial = loop.time(), lineage.entry.serial
+            began = loop.time()
+            self._serial = lineage.entry.serial
             try:
                 yield from job
             except (CommandError, StorageError, OSError) as error:
@@ -121,7 +130,8 @@ class MigrationDriver:
 
     def _due(self) -> Job | None:
         lineage = self._lineage
-        entry, following = lineage.entry, lineage.next
+        entry = lineage.entry
+        following = lineage.next
         release = lineage.releases.get(lineage.active)
         if entry.is_frozen:  # by a job that was interrupted
             return self._note(is_frozen=False)
@@ -161,7 +171,8 @@ class MigrationDriver:
     def _others(self, are_later: bool = False) -> Iterator[MigrationDriver]:
         """The drivers of the machines that switch together with this one, or only after it."""
         for other in self._drivers():
-            following, problem = other._lineage.next, other._lineage.entry.problem
+            following = other._lineage.next
+            problem = other._lineage.entry.problem
             is_due = following is not None and other is not self and other.is_shared(following)
             if is_due and (NEEDS_OTHER in problem) == are_later:
                 yield other
@@ -183,7 +194,8 @@ class MigrationDriver:
 
     def _has_older_class(self) -> bool:
         """Whether the nodes have different classes for the version in charge."""
-        notes, name = self._cluster.machine_offers().values(), self._lineage.name
+        notes = self._cluster.machine_offers().values()
+        name = self._lineage.name
         offers = (note.get(name, {}).get(self._lineage.version) for note in notes)
         return len({offer.code for offer in offers if offer is not None}) > 1
 
@@ -195,7 +207,8 @@ class MigrationDriver:
 
     def _unblock(self, release: Release, field: str) -> Job:
         """Reads wait for generated defaults, so the next rollout must not hold those up."""
-        pages, what = fills(release, field, True), f"the filling of {self._lineage.name}.{field}"
+        pages = fills(release, field, True)
+        what = f"the filling of {self._lineage.name}.{field}"
         self._unblocked.add(field)  # if it fails, it waits for `_complete`
         try:
             while isinstance(page := self._guarded(release, partial(next, pages, 0), what), tuple):
@@ -206,8 +219,10 @@ class MigrationDriver:
 
     def _fill(self, release: Release, field: str) -> Job:
         """Default factories are the program's code, so they are guarded like a rehearsal."""
-        lineage, pages = self._lineage, fills(release, field)
-        what, page = f"the filling of {lineage.name}.{field}", NotImplemented
+        lineage = self._lineage
+        pages = fills(release, field)
+        what = f"the filling of {lineage.name}.{field}"
+        page = NotImplemented
         if ENDED_EARLY not in lineage.entry.problem:
             take = partial(next, pages, None)
             while isinstance(page := self._guarded(release, take, what), tuple):
@@ -220,7 +235,8 @@ class MigrationDriver:
                     yield from self._send_page(release, field, *page)
 
     def _send_page(self, release: Release, field: str, done: int, title: str, items: Any) -> Job:
-        schema, count = self._lineage.entry.schema, max(len(release.part_of(field).data), 1)
+        schema = self._lineage.entry.schema
+        count = max(len(release.part_of(field).data), 1)
         self.progress = f"filling {field}: {min(done / count, 1):.0%}"
         if items:
             yield from self._submit(MIGRATE, "fill", title, items)
@@ -239,7 +255,9 @@ class MigrationDriver:
 
         An earlier job's switch may still be on its way. A second one would swap the tables back.
         """
-        lineage, loop, own = self._lineage, self._cluster.loop, [step, *arguments]
+        lineage = self._lineage
+        loop = self._cluster.loop
+        own = [step, *arguments]
         if lineage.entry.serial != self._serial:
             raise TryAgain
         self._cluster.propose(step_words(lineage, name, *own))
@@ -259,7 +277,8 @@ class MigrationDriver:
             budget > 0 and sum(converter.left for converter in converters.values()) > SWITCH_ITEMS
         ):
             name = max(converters, key=lambda name: converters[name].left)
-            converter, size = converters[name], 0
+            converter = converters[name]
+            size = 0
             self.progress = f"converting {name} ahead: {converter.left:,} items left"
             items: list[Any] = []
             until = time.thread_time() + STEP_SECONDS
@@ -276,9 +295,12 @@ class MigrationDriver:
                 raise TryAgain
 
     def _migrate(self, migration: Migration) -> Job:
-        lineage, release, is_small = self._lineage, migration.release, migration.is_small
+        lineage = self._lineage
+        release = migration.release
+        is_small = migration.is_small
         self.progress = f"rehearsing version {release.version}"
-        is_safe = is_small and ENDED_EARLY not in lineage.entry.problem  # which outlasts restarts
+        # The problem is in the catalog, so it outlasts restarts.
+        is_safe = is_small and ENDED_EARLY not in lineage.entry.problem
         rehearse = Migration(lineage, release).rehearse
         fits = self._guarded(release, rehearse) if is_safe else NotImplemented
         if fits is NotImplemented:
@@ -334,8 +356,9 @@ class MigrationDriver:
         """Migrate every machine, which only a forked copy may do. Raises CommandError."""
         registry: Any = self._executor.steps  # type: ignore[attr-defined]
         for lineage in registry.in_order():
-            for words in registry.entries_at_once(lineage) if lineage.next else ():
-                registry.apply(None, words)
+            if lineage.next:
+                for words in registry.entries_at_once(lineage):
+                    registry.apply(None, words)
         return []
 
     def _fork(self, function: Callable[[], Iterable[Any]]) -> ForkedJob:

@@ -41,7 +41,9 @@ class Evolution:
     def __init__(
         self, earlier: Mapping[str, Type], stated: Mapping[str, str], dropped: Collection[str]
     ) -> None:
-        self._earlier, self._stated, self._dropped = earlier, stated, dropped
+        self._earlier = earlier
+        self._stated = stated
+        self._dropped = dropped
         self.losses: list[str] = []  # why the class cannot use the data, each with its advice
         self.removed: dict[str, Type] = {}  # by path
         self.added: dict[str, Type] = {}  # the fields of records, unless `Stored` calls them new
@@ -49,7 +51,7 @@ class Evolution:
 
     def compare_field(self, name: str, old: Type, new: Type) -> None:
         """Compare a whole field of a machine."""
-        is_raw = [is_bare(one) and "bytes" in _values(one) for one in (old, new)]
+        is_raw = [is_bare(described) and "bytes" in _values(described) for described in (old, new)]
         if is_raw[0] != is_raw[1]:  # other values are told apart by not being bytes
             self.losses += differences(name, old, new, may_grow=False)
         else:
@@ -92,7 +94,8 @@ class Evolution:
                     self.losses.append(f"{path} is no longer declared, but tells elements apart")
 
     def _compare_record(self, where: str, old: Type, new: Type) -> None:
-        stored, declared = _by_name(old), _by_name(new)
+        stored = _by_name(old)
+        declared = _by_name(new)
         came = {part: inner for part, inner in declared.items() if part not in stored}
         if moved := {*map(_name, came)} & {_name(part) for part in stored if part not in declared}:
             self.losses.append(f"{where}.{min(moved)} is stored at another position; move it back")
@@ -249,7 +252,8 @@ def _line(part: str, described: Type, argument: str) -> str:
 
 def _class_advice(old: str, new: str, is_only: bool) -> str:
     """For alternatives such as "record Hound" and "record Dog"."""
-    (kind, _, former), (other, _, name) = old.partition(" "), new.partition(" ")
+    (kind, _, former) = old.partition(" ")
+    (other, _, name) = new.partition(" ")
     if not (former and name and kind == other and kind in ("record", "tuple")):
         return ""
     name = name if is_only else "ItsNewName"

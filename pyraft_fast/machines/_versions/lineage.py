@@ -79,8 +79,10 @@ class Lineage:
         self._catalog = transaction.databases.enter(MACHINES).data
         self._fields = transaction.databases.enter(self.name).data
         self.awaited = partial(awaited_by, self)  # a machine whose migration may fill this new one
-        self.migration: Any = None  # that this node has prepared as the leader
-        self.last_step: list[Any] = []  # that took effect, with its arguments
+        # The migration that this node has prepared as the leader.
+        self.migration: Any = None
+        # The last step that took effect, with its arguments.
+        self.last_step: list[Any] = []
         self._stored: bytes | None = None
         self._entry = catalog.CatalogEntry()
         # The catalog was last followed under these rules. A snapshot brings its level last.
@@ -159,10 +161,12 @@ class Lineage:
     def record(self, release: Release) -> dict[str, Any]:
         """The fields of the catalog entry while a class is in charge."""
         self.follow_catalog()
-        entry, fields = self._entry, release.machine._fields
-        found: dict[str, Any] = {"version": release.version, "schema": release.schema}
-        found["labels"], found["complete"] = release.labels, sorted(self._complete(release))
-        found["defaults"] = {
+        entry = self._entry
+        fields = release.machine._fields
+        recorded: dict[str, Any] = {"version": release.version, "schema": release.schema}
+        recorded["labels"] = release.labels
+        recorded["complete"] = sorted(self._complete(release))
+        recorded["defaults"] = {
             name: packb(fields.forms[name].completed(stored))
             for name, stored in fields.defaults.items()
         }
@@ -170,15 +174,19 @@ class Lineage:
             latest = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
             former = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
             # Earlier classes could not read what a retyped field is going to hold.
-            found["former"] = [at for at in former if at < 0] if self._retyped(release) else former
+            recorded["former"] = (
+                [at for at in former if at < 0] if self._retyped(release) else former
+            )
         if self.transaction.current_rules().keeps_removed_fields:
-            found["removed"], found["calls"] = self._removed(release), entry.calls | release.calls
-            found["dropped"] = sorted(release.dropped.keys() & entry.dropped)
-            found["secrets"], found["withdrawn"] = release.secrets, self._withdrawn(release)
-            found["texts"] = self._texts(release)
-            due = {*release.with_defaults} - {*found["complete"], *release.shape.timers}
-            found["first_defaults"] = {name: self._first_defaults(release, name) for name in due}
-        return found
+            recorded["removed"] = self._removed(release)
+            recorded["calls"] = entry.calls | release.calls
+            recorded["dropped"] = sorted(release.dropped.keys() & entry.dropped)
+            recorded["secrets"] = release.secrets
+            recorded["withdrawn"] = self._withdrawn(release)
+            recorded["texts"] = self._texts(release)
+            due = {*release.with_defaults} - {*recorded["complete"], *release.shape.timers}
+            recorded["first_defaults"] = {name: self._first_defaults(release, name) for name in due}
+        return recorded
 
     def _texts(self, release: Release) -> dict[str, dict[str, bool]]:
         """Within a version, a class that has parsed a text once may return after a rollback."""
@@ -196,7 +204,8 @@ class Lineage:
 
     def _removed(self, release: Release) -> Schema:
         """The fields whose data stay while a class is in charge that does not declare them."""
-        entry, removed = self._entry, dict(self._entry.removed)
+        entry = self._entry
+        removed = dict(self._entry.removed)
         migrated = release.migrated if release.version != entry.version else ()
         schema = entry.schema_with_removed
         for name in sorted(entry.schema.keys() | (schema.keys() & release.schema.keys())):
@@ -211,8 +220,9 @@ class Lineage:
 
     def _withdrawn(self, release: Release) -> dict[str, Labels]:
         """The enum members that stored values and timers may have, though this class lacks them."""
-        entry, schema = self._entry, self._entry.schema_with_removed
-        found = {
+        entry = self._entry
+        schema = self._entry.schema_with_removed
+        members = {
             name: withdrawn(
                 [entry.withdrawn_from(name), entry.labels.get(name, {})],
                 release.labels.get(name, {}),
@@ -220,10 +230,11 @@ class Lineage:
             for name in schema.keys() - self._replaced(release)
             if self.holds(name, schema)
         }
-        for name, new in (entry.calls | release.calls).items() if release.shape.timers else ():
-            before = [entry.withdrawn.get(f"{name}()", {}), entry.calls.get(name, {})]
-            found[f"{name}()"] = withdrawn(before, new)
-        return {name: lost for name, lost in found.items() if lost}
+        if release.shape.timers:
+            for name, new in (entry.calls | release.calls).items():
+                before = [entry.withdrawn.get(f"{name}()", {}), entry.calls.get(name, {})]
+                members[f"{name}()"] = withdrawn(before, new)
+        return {name: lost for name, lost in members.items() if lost}
 
     def _retyped(self, release: Release) -> set[str]:
         """The empty fields to which a class gives a type that does not include their old one."""
@@ -296,10 +307,11 @@ class Lineage:
     def start_views(self) -> None:
         """Build the indexes of the class that is in charge."""
         release = self.releases.get(self.entry.version)
-        for table in release.tables.values() if release and not self.conflict else ():
-            for derived in table.views:
-                if derived.table is table:
-                    derived.start()
+        if release and not self.conflict:
+            for table in release.tables.values():
+                for derived in table.views:
+                    if derived.table is table:
+                        derived.start()
 
     @property
     def version(self) -> int:
@@ -350,32 +362,34 @@ class Lineage:
         """Compare the program with the state, and set `conflict`."""
         if self._followed_rules is not self.transaction.current_rules():
             self.follow_catalog()
-        version, entry = self.version, self.entry
+        version = self.version
+        entry = self.entry
         release = self.releases.get(version)
         self.conflict = self._unknown(version) if version and release is None else ""
         if release is None:
             return
-        found = [f"{name} is still being converted" for name in entry.converting
+        problems = [f"{name} is still being converted" for name in entry.converting
                  if not (entry.is_computed or name in release.shape.steps)]  # fmt: skip
         if not self.is_former(release):
-            found += [loss for name in entry.schema for loss in self._losses(release, name)]
+            problems += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():
-                found += release.losses(name, entry)
-        found += release.misread_calls(entry)
+                problems += release.losses(name, entry)
+        problems += release.misread_calls(entry)
         for name in entry.calls:
             changes = release.timer_losses(name, entry)
             tables = [release.tables[field] for field in release.shape.timers] if changes else []
-            found += changes if any(name in commands_in(table) for table in tables) else []
+            if any(name in commands_in(table) for table in tables):
+                problems += changes
         retyped = self._retyped(release)
         release.machine._fields.retyped = retyped - release.tables.keys()
         for name, table in release.tables.items():
             table.retyped = {table.title} if name in retyped else set()
-        if found:
-            is_advised = "Stored(" in found[0] or REDECLARE in found[0]
+        if problems:
+            is_advised = "Stored(" in problems[0] or REDECLARE in problems[0]
             advice = "For any other change," if is_advised else "Undo the change, or"
             self.conflict = (
                 f"{self.name} was stored with other fields than this program's version {version} "
-                f"has: {'; '.join(found[:3])}. {advice} make it version {version + 1} with a "
+                f"has: {'; '.join(problems[:3])}. {advice} make it version {version + 1} with a "
                 "migration"
             )
 
@@ -446,7 +460,9 @@ class Lineage:
         elif not rules.refuses_renumbered_calls and method.since == wanted:
             fits = True  # this may be a caller of the same class, on the release before
         else:
-            others = ((at, one.methods.get(method.name)) for at, one in self.releases.items())
+            others = (
+                (at, release.methods.get(method.name)) for at, release in self.releases.items()
+            )
             fits = method.serves(wanted) or any(
                 other.serves(version) if at > version else method.serves(at)
                 for at, other in others
@@ -457,7 +473,8 @@ class Lineage:
 
     def admit_other(self, caller: Lineage, wanted: int) -> Machine:
         """The machine in charge, for a command of another one that names version `wanted`."""
-        transaction, active = self.transaction, self.active
+        transaction = self.transaction
+        active = self.active
         # While this machine is rolled out, an unchanged caller names its new class on some nodes
         # and its old class on others. All of them must run the old one.
         least = min(wanted, caller.entry.needs.get(self.name, 1))
@@ -490,7 +507,8 @@ class Lineage:
 
         Returns whether anything changed.
         """
-        fields, version = release.machine._fields, release.machine.machine_version
+        fields = release.machine._fields
+        version = release.machine.machine_version
         if not version or self.entry.version or fields.before(VERSION) == version:
             return False
         fields.assign(VERSION, version)

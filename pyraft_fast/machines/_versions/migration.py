@@ -34,16 +34,17 @@ from pyraft_fast.machines._versions.schema import (
     stored_type,
 )
 
-ITEMS_MAX: Final = 2000  # that one log entry migrates, loads or deletes
+# One log entry migrates, loads or deletes at most this many items.
+ITEMS_MAX: Final = 2000
 SMALL_BYTES_MAX: Final = MIB
 CHUNK_BYTES: Final = 128 * KIB
 
 
-def swap(databases: Databases, one: str, other: str) -> None:
+def swap(databases: Databases, title: str, other: str) -> None:
     """Exchange the contents of two stores in constant time."""
-    if databases.enter(one).data or databases.enter(other).data:
+    if databases.enter(title).data or databases.enter(other).data:
         databases.change(
-            one, MIGRATE, lambda store: databases.change(other, MIGRATE, store.exchange)
+            title, MIGRATE, lambda store: databases.change(other, MIGRATE, store.exchange)
         )
 
 
@@ -61,7 +62,8 @@ def _checked(
     release: Release, field: str, stored: CatalogEntry, is_replayed: bool
 ) -> FieldMigration:
     """The step for a field. A converter of timers must return calls that their writes accept."""
-    step, table = release.shape.steps[field], release.tables.get(field)
+    step = release.shape.steps[field]
+    table = release.tables.get(field)
     decimals = release.machine._work.decimals
     if not isinstance(table, TimerTable):
         if is_replayed:
@@ -76,12 +78,12 @@ def _checked(
     losses_of = cache(partial(release.timer_losses, stored=stored))
 
     def convert(old: Timer) -> Timer:
-        found = losses_of(old.command)
-        before = deepcopy(old) if found else None  # the converter may change it in place
+        problems = losses_of(old.command)
+        before = deepcopy(old) if problems else None  # the converter may change it in place
         new = step.function(old)
-        if found and new is old and new == before:
+        if problems and new is old and new == before:
             advice = "change its arguments, or return a copy if they are right"
-            raise CommandError(f"{found[0]}; {advice}")
+            raise CommandError(f"{problems[0]}; {advice}")
         return table.checked(new)
 
     return step._replace(function=_within(decimals, wraps(step.function)(convert)))
@@ -175,7 +177,8 @@ class Migration:
         self._check_plan()
         self._check_drops()
         for name in self.converting:
-            step, form = self._steps[name], self.release.tables[name].form
+            step = self._steps[name]
+            form = self.release.tables[name].form
             title = self._title(step.source)
             for key, stored in self._transaction.databases.enter(title).data.pairs():
                 converted(step, form, stored, title, key)
@@ -207,7 +210,9 @@ class Migration:
                 "inherits from, whose converter does not run again; give this class its own "
                 f"@converts({self.release.shape.attribute(name)!r})"
             )
-        for name, step in self._steps.items() if self._schema else ():
+        if not self._schema:
+            return
+        for name, step in self._steps.items():
             if step.source not in self._schema:
                 raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
             taken = stored_type(step.old)
@@ -216,32 +221,34 @@ class Migration:
             names = labels(step.old.codec, "[]" if name in self.converting else "")
             names |= {path: label for path, label in self.release.labels.get(name, {}).items()
                       if path.startswith(".keys()") and name in self.converting}  # fmt: skip
-            found = losses(step.source, self._schema[step.source], taken)
+            problems = losses(step.source, self._schema[step.source], taken)
             for path in sorted(self._stored.removed.keys() - record_fields(step.source, taken)):
                 inner = path.removeprefix(step.source)
                 if inner.startswith((".", "[")) and name + inner not in self.release.dropped:
-                    found.append(
+                    problems.append(
                         f"{path} is stored, but its parameter's type lacks it; declare it there, "
                         f"or delete it with drops=[{name + inner!r}]"
                     )
             old = self._stored.labels.get(step.source, {})
-            found = found or relabelings(step.source, old, names)
+            problems = problems or relabelings(step.source, old, names)
             lost = self._stored.withdrawn_from(step.source)
-            for loss in found or reuses(step.source, lost, names):
+            for loss in problems or reuses(step.source, lost, names):
                 raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
 
     def _reverted(self) -> set[str]:
         """For `V4(V2, earlier=[V3])`: the fields that V2 turned to cents, and V3 back to euros."""
-        release, releases = self.release, self._lineage.releases
-        kind, stored = release.shape.kind, releases.get(self.source)
+        release = self.release
+        releases = self._lineage.releases
+        kind = release.shape.kind
+        stored = releases.get(self.source)
         if (
             stored is None
             or issubclass(kind, stored.shape.kind)
             or release.runs_migrate(self.source)
         ):
             return set()
-        bases = [one for one in releases.values() if one.shape.kind in kind.__mro__[1:]]
-        return {name for one in bases for name in one.shape.steps if name in stored.shape.steps}
+        bases = [base for base in releases.values() if base.shape.kind in kind.__mro__[1:]]
+        return {name for base in bases for name in base.shape.steps if name in stored.shape.steps}
 
     def _check_drops(self) -> None:
         """Refuse to delete whole records where the class has only lost some of their fields."""
@@ -266,7 +273,8 @@ class Migration:
         for name, step in self._steps.items():
             if step.source != name and self._holds(name):
                 raise CommandError(f"converting {step.source} would overwrite the data in {name}")
-        transaction, is_done = self._transaction, False
+        transaction = self._transaction
+        is_done = False
         self._rename()
         for name in self.converting:
             self.release.tables[name].conversion = self.conversions[name]
@@ -399,7 +407,9 @@ class Migration:
         self.run(0, is_alone=True)
         conversions = {table.title: table.conversion for table in self.release.tables.values()}
         for store in stores_of(self._transaction.databases, self._lineage.name):
-            title, chunk, size = str(store.number), [], 0
+            title = str(store.number)
+            chunk = []
+            size = 0
             conversion = conversions.get(title)
             for name, stored in () if title in self.dropped else store.data.pairs():
                 value = stored if conversion is None else conversion.current(name, stored)
@@ -407,5 +417,6 @@ class Migration:
                 size += len(name) + size_of(value)
                 if len(chunk) == 3 * ITEMS_MAX or size > CHUNK_BYTES:
                     yield title, chunk
-                    chunk, size = [], 0
+                    chunk = []
+                    size = 0
             yield title, chunk

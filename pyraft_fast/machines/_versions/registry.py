@@ -120,16 +120,19 @@ class Registry(MachineVersions):
         """If a machine is new, another whose `migrate` is due and may fill it. Otherwise ""."""
         if lineage.entry.version or lineage.next or lineage.name in OURS:
             return ""
-        for name, other in self.lineages.items() if self._has_versions else ():
-            due = [one for at, one in other.releases.items() if 0 < other.version < at]
-            if any(release.runs_migrate(other.version) for release in due):
-                return name
+        if self._has_versions:
+            for name, other in self.lineages.items():
+                due = [later for at, later in other.releases.items() if 0 < other.version < at]
+                if any(release.runs_migrate(other.version) for release in due):
+                    return name
         return ""
 
     def in_order(self) -> list[Lineage]:
         """The machines, with those last that wait for another, or whose `migrate` may call one."""
         lineages = self.lineages.values()
-        return sorted(lineages, key=lambda one: (bool(one.awaited()), one.newest.has_migrate))
+        return sorted(
+            lineages, key=lambda lineage: (bool(lineage.awaited()), lineage.newest.has_migrate)
+        )
 
     def watch_timers(self, changed: Callable[[], object]) -> None:
         self._transaction.on_timers = changed
@@ -145,7 +148,7 @@ class Registry(MachineVersions):
 
         A field that this node cannot read now is left out, or with `is_strict`, raises TryAgain.
         """
-        found: list[tuple[str, Any]] = []
+        timers: list[tuple[str, Any]] = []
         for lineage in self.lineages.values():
             if not any(release.shape.timers for release in lineage.releases.values()):
                 continue
@@ -157,17 +160,17 @@ class Registry(MachineVersions):
             for field, method in release.shape.timers.items():
                 self._transaction.begin(method.name, False, False)
                 try:
-                    found += [(method.name, timer) for timer in look(release.tables[field])]
+                    timers += [(method.name, timer) for timer in look(release.tables[field])]
                 except TryAgain:  # they are still being indexed
                     if is_strict:
                         raise
                 finally:
                     self._transaction.end()
-        return found
+        return timers
 
     def earliest_timers(self, now_ms: int, count: int) -> list[list[Any]]:
-        found = self._read_timers(lambda table: table.earliest(now_ms, count))
-        return [[name, *timer] for name, timer in found]
+        timers = self._read_timers(lambda table: table.earliest(now_ms, count))
+        return [[name, *timer] for name, timer in timers]
 
     def orphaned_timers(self) -> dict[str, str]:
         return {
@@ -278,7 +281,9 @@ class Registry(MachineVersions):
         while True:
             self._transaction.follow_level()
             lineage.examine()
-            entry, release, serial = lineage.entry, lineage.next, lineage.entry.serial
+            entry = lineage.entry
+            release = lineage.next
+            serial = lineage.entry.serial
             current = None if lineage.conflict else lineage.releases.get(lineage.active)
             if lineage.conflict and (entry.converting or release is None):
                 raise CommandError(lineage.conflict)
@@ -322,7 +327,9 @@ class Registry(MachineVersions):
         return "read-only while it runs" if entry.is_frozen else ", ".join(doing)
 
     def standing(self) -> dict[str, str]:
-        failed, doing, waiting = [], [], []
+        failed = []
+        doing = []
+        waiting = []
         for name, lineage in self.lineages.items():
             if lineage.entry.problem:
                 failed.append(f"{name}: {lineage.entry.problem}")
@@ -355,10 +362,12 @@ class Registry(MachineVersions):
 
     def report(self) -> dict[str, Any]:
         """The reply to RAFT.VERSIONS."""
-        databases, notes = self._transaction.databases, self.cluster.machine_offers()
+        databases = self._transaction.databases
+        notes = self.cluster.machine_offers()
         machines = {}
         for name in sorted(set(databases.enter(MACHINES).data).union(*notes.values())):
-            entry, version = catalog.entry_of(databases, name), self.stored_version(name)
+            entry = catalog.entry_of(databases, name)
+            version = self.stored_version(name)
             offers = {nid: note.get(name, {}) for nid, note in sorted(notes.items())}
             usable = {
                 nid: [number for number, offer in known.items() if offer.is_usable]

@@ -39,7 +39,8 @@ from pyraft_fast.machines._versions.schema import (
 
 def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
     """A class, its earlier classes and theirs, by version. Raises ConfigError."""
-    version, found = kind.machine_version or 1, {}
+    version = kind.machine_version or 1
+    classes = {}
     for earlier in kind.machine_earlier:
         if getattr(earlier, "machine_name", None) != kind.machine_name:
             raise ConfigError(
@@ -48,12 +49,12 @@ def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
             )
         if (earlier.machine_version or 1) >= version:
             raise ConfigError(f"{kind.__name__} needs a higher version than {earlier.__name__}")
-        found.update(classes_of(earlier))
-    found.update((cls.machine_version or 1, cls) for cls in (*kind.machine_earlier, kind))
+        classes.update(classes_of(earlier))
+    classes.update((cls.machine_version or 1, cls) for cls in (*kind.machine_earlier, kind))
     for base in kind.__mro__[1:]:
-        if min(found) < getattr(base, "machine_version", 0) < version and _relies_on(kind, base):
-            found.setdefault(base.machine_version, base)  # type: ignore[attr-defined]
-    return dict(sorted(found.items()))
+        if min(classes) < getattr(base, "machine_version", 0) < version and _relies_on(kind, base):
+            classes.setdefault(base.machine_version, base)  # type: ignore[attr-defined]
+    return dict(sorted(classes.items()))
 
 
 def _relies_on(kind: type[Machine], base: Any) -> bool:
@@ -114,7 +115,8 @@ class Release:
         return False
 
     def _lacks_generated(self, field: str) -> bool:
-        view, notes = self.part_of(field), noting()
+        view = self.part_of(field)
+        notes = noting()
         if not view.is_incomplete:
             return False
         names = reversed(dict.keys(view.data)) if field in self.tables else [field]
@@ -127,13 +129,14 @@ class Release:
 
     def recorded_generated(self, stored: catalog.CatalogEntry) -> set[str]:
         """The fields with generated defaults that all nodes have had, and with nothing to drop."""
-        found = set()
+        recorded = set()
         for name in stored.schema.keys() & {*self.with_generated} - {*self.dropped.values()}:
             known = {path.rpartition(".")[2] for path in record_fields("", stored.schema[name])}
             records = self.shape.value_forms[name].traits.records
             slots = (slot for record in records for slot, _ in record.fields if slot.is_generated)
-            found |= {name} if {slot.stored_name for slot in slots} <= known else set()
-        return found
+            if {slot.stored_name for slot in slots} <= known:
+                recorded.add(name)
+        return recorded
 
     def runs_migrate(self, source: int) -> bool:
         """Whether `migrate` is due for a state of version `source`.
@@ -172,7 +175,8 @@ class Release:
 
     def parsed_texts(self, field: str, stored: catalog.CatalogEntry) -> list[str]:
         """The texts that were stored as they came, and that this class would parse."""
-        start, before = field + "[]" * (field in self.tables), stored.texts.get(field, {})
+        start = field + "[]" * (field in self.tables)
+        before = stored.texts.get(field, {})
         return [
             f"{start}{path} is stored as str, but declared as a type that may change its text"
             for path, is_plain in self.texts.get(field, {}).items()
@@ -182,83 +186,93 @@ class Release:
     @cached_property
     def calls(self) -> dict[str, Labels]:
         """The positions and labels of the parameters of commands with enums, or for timers."""
-        found: dict[str, Labels] = {}
+        calls: dict[str, Labels] = {}
         for name, method in self.shape.methods.items():
             if method.numbers or (method.is_write and self.shape.timers):
-                places = {one.name: f"argument {at}" for at, one in enumerate(method.parameters, 1)}
-                found[name] = {"": places}
+                places = {
+                    parameter.name: f"argument {at}"
+                    for at, parameter in enumerate(method.parameters, 1)
+                }
+                calls[name] = {"": places}
                 for at, form in enumerate(method.forms, 1):
-                    found[name] |= labels(form.codec, f": argument {at}", is_argument=True)
-        return found
+                    calls[name] |= labels(form.codec, f": argument {at}", is_argument=True)
+        return calls
 
     @cached_property
     def secrets(self) -> list[str]:
         """The parameters of writes, and the fields inside them, that hold a secret."""
-        found = set()
+        secrets = set()
         for method in (method for method in self.shape.methods.values() if method.is_write):
             for at, form in enumerate(method.forms, 1):
-                found |= {f"{method.name} {at}"} if holds_secret(form.codec) else set()
+                if holds_secret(form.codec):
+                    secrets.add(f"{method.name} {at}")
                 for record in form.traits.records:
                     for field, inner in record.fields:
-                        found |= {field.name, field.stored_name} if holds_secret(inner) else set()
-        return sorted(found)
+                        if holds_secret(inner):
+                            secrets |= {field.name, field.stored_name}
+        return sorted(secrets)
 
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
         """Why this class cannot use a field that was stored as an entry describes it."""
         rules = self.machine._work.current_rules()
         if field not in stored.schema or (may_grow and rules.computes_writes):
             evolution = self.evolution(field, stored)
-            found = [*evolution.losses]
-            if not found and not rules.keeps_removed_fields:
-                found = [
+            problems = [*evolution.losses]
+            if not problems and not rules.keeps_removed_fields:
+                problems = [
                     f"{path} is stored, but no longer declared, which needs RAFT.UPGRADE first"
                     for path in evolution.removed
                 ]
         else:
-            found = losses(field, stored.schema[field], self.schema.get(field), may_grow)
+            problems = losses(field, stored.schema[field], self.schema.get(field), may_grow)
         own = self.labels.get(field, {})
-        found = found or relabelings(field, stored.labels.get(field, {}), own)
-        found = found or self.parsed_texts(field, stored)
-        return found or reuses(field, stored.withdrawn_from(field), own)
+        problems = problems or relabelings(field, stored.labels.get(field, {}), own)
+        problems = problems or self.parsed_texts(field, stored)
+        return problems or reuses(field, stored.withdrawn_from(field), own)
 
     def misread_calls(self, stored: catalog.CatalogEntry) -> list[str]:
         """The enum members that callers of the stored class send by another number."""
-        found = []
+        problems = []
         for name in sorted(stored.calls.keys() & self.calls.keys()):
             old = {
                 path: {member: value for member, value in names.items() if value.isdigit()}
                 for path, names in stored.calls[name].items()
             }
             if self.shape.methods[name].serves(stored.version):
-                found += relabelings(name, old, self.calls[name], "sent")[:1]
-        return found
+                problems += relabelings(name, old, self.calls[name], "sent")[:1]
+        return problems
 
     def timer_losses(self, command: str, stored: catalog.CatalogEntry) -> list[str]:
         """Why this class would misread the arguments of the timers that wait for a write."""
-        old, new = stored.calls.get(command, {}), self.calls.get(command, {})
+        old = stored.calls.get(command, {})
+        new = self.calls.get(command, {})
         where = f"a timer for {command}"
-        found = relabelings(where, old, new)
-        found += reuses(where, stored.withdrawn.get(f"{command}()", {}), new)
-        return found if self.version == stored.version else found + replacements(where, old, new)
+        problems = relabelings(where, old, new)
+        problems += reuses(where, stored.withdrawn.get(f"{command}()", {}), new)
+        return (
+            problems if self.version == stored.version else problems + replacements(where, old, new)
+        )
 
     def evolution(self, field: str, stored: catalog.CatalogEntry) -> Evolution:
         """How this class has changed a field that an entry describes, or has removed."""
-        form, old, new = self.shape.value_forms.get(field), stored.schema.get(field), self.schema
+        form = self.shape.value_forms.get(field)
+        old = stored.schema.get(field)
+        new = self.schema
         stated = self.shape.stated if form is None else form.traits.stated
-        found = Evolution(stored.removed, stated, self.dropped)
+        evolution = Evolution(stored.removed, stated, self.dropped)
         if old is None:
-            found.bring_back(field, new[field])
+            evolution.bring_back(field, new[field])
         elif field in new:
-            found.compare_field(field, old, new[field])
+            evolution.compare_field(field, old, new[field])
         elif self.version != stored.version:
-            found.losses += differences(field, old, None)
+            evolution.losses += differences(field, old, None)
         else:
             heirs = self.shape.timers if is_timers(old) else new
             came = {name: new[name] for name in heirs if name not in stored.schema}
-            found.remove("", field, old, came, len(stored.schema.keys() - new))
-            if is_timers(old) and not found.losses:  # only a rollback may leave timers behind
-                found.losses += differences(field, old, None)
-        return found
+            evolution.remove("", field, old, came, len(stored.schema.keys() - new))
+            if is_timers(old) and not evolution.losses:  # only a rollback may leave timers behind
+                evolution.losses += differences(field, old, None)
+        return evolution
 
     @cached_property
     def step_name(self) -> str:
