@@ -212,7 +212,7 @@ class Engine:
     @property
     def hung(self) -> str:
         """Why the serving thread will not go on, or ""."""
-        return "" if self._service is None else self._service.shard.watchdog.writes.hung
+        return "" if self._service is None else self._service.shard.watchdog.write_watch.hung
 
     def info(self) -> dict[str, Any]:
         """The fields for INFO; see `_commands.admin.info`."""

@@ -74,8 +74,8 @@ class CallSupervisor:
         self.suspects = Suspects(system.monotonic, term)
         self.trials = Trials(settings, executor, self.suspects, system, self._convict)
         self._reads = ReadSuspects(self.suspects, system, self._announce)
-        self._read_watch = watchdog.reads
-        self._write_watch = watchdog.writes
+        self._read_watch = watchdog.read_watch
+        self._write_watch = watchdog.write_watch
         self._mark = CallMark(bytearray(MARK_BYTES))
         self._serial = 0
         self._names: dict[str, str] = {}

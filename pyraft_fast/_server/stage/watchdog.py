@@ -66,8 +66,8 @@ class Watchdog:
     def __init__(
         self, host: Host, settings: Settings, system: System, writes: WriteWatch, reads: ReadWatch
     ) -> None:
-        self.writes = writes
-        self.reads = reads
+        self.write_watch = writes
+        self.read_watch = reads
         self._host = host
         self._settings = settings
         self._system = system
@@ -79,7 +79,11 @@ class Watchdog:
         """Start watching, if another thread can run while a command does."""
         if has_greenlets():
             return
-        watches = {WRITE: self.writes, READ: self.reads, HANDLER: HandlerWatch(self._host)}
+        watches = {
+            WRITE: self.write_watch,
+            READ: self.read_watch,
+            HANDLER: HandlerWatch(self._host),
+        }
         name = f"pyraft-watchdog-{self._host.nid}"
         thread = threading.Thread(target=self._run, args=(watches,), name=name, daemon=True)
         try:
@@ -112,12 +116,12 @@ class Watchdog:
         command, seconds = watch.sample(now)
         seconds_max = policy.seconds_max(self._settings)
         if policy.holds_up_cluster:
-            if self.writes.hung:
+            if self.write_watch.hung:
                 return
             if command and watch.is_interrupting and seconds >= seconds_max + GRACE_SECONDS:
                 self._give_up(command, seconds)
                 return
-            self.writes.report_delay(now)
+            self.write_watch.report_delay(now)
         if not command:
             return
         if seconds >= SLOW_SECONDS and now >= self._warn_at.get((policy, command), 0.0):
@@ -129,12 +133,12 @@ class Watchdog:
 
     def _give_up(self, command: str, seconds: float) -> None:
         """An interruption strikes only in Python code, and not in `time.sleep`, for example."""
-        line = _current_line(self.writes)
-        self.writes.hung = (
+        line = _current_line(self.write_watch)
+        self.write_watch.hung = (
             f"{command} has run for {seconds:.0f} s and cannot be interrupted{line}; "
             "restart this node"
         )
-        self._host.log_error(self.writes.hung)
+        self._host.log_error(self.write_watch.hung)
 
 
 def _current_line(watch: Watch) -> str:
