@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pyraft_fast._consensus.publisher import CROWD_MIN
 from pyraft_fast._consensus import scheduler
+from pyraft_fast._consensus.publisher import CROWD_MIN
 from pyraft_fast._native._entry import KIND_COMMANDS
 from tests.unit.raft.single import led_alone
 
