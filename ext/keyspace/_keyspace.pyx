@@ -283,6 +283,10 @@ cdef class KeyTracker:
             self.checks_values, self.touched_keys = checks_values, touched_keys
             self.guard.is_on = is_guarded
 
+    def has_lent(self, key, /):
+        """Whether the running handler has fetched or assigned the container at this key."""
+        return key in self.stored.fetched or key in self.stored.placed
+
     def confirm_no_expiry(self, key, /):
         """The running handler has said that this key is not to expire, so it needs no warning."""
         if self.dropped_expiries is not None:

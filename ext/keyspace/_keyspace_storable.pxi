@@ -59,11 +59,11 @@ cdef int nature(object value) except -1:
     return HOLDER
 
 
-cdef bint is_key(object key) except -1:
+cdef bint is_key(object key, int depth=0) except -1:
     """Whether a stored dict may have this key, which must still be found after a snapshot."""
     if type(key) is tuple:
         for part in <tuple> key:
-            if not is_key(part):
+            if depth >= NESTED_MAX or not is_key(part, depth + 1):
                 return False
         return True
     return nature(key) == PLAIN and not (PyFloat_Check(key) and key != key)

@@ -309,6 +309,8 @@ cdef class WriteHandler:
             tracker.touched_keys = {}
         try:
             result = self.run(node, words)
+            if tracker.calls is not None:
+                tracker.calls.check_displaced()
         except BaseException as error:
             tracker.checks_values, tracker.handler = False, None
             if self.end(None, error):

@@ -61,7 +61,7 @@ class Wait:
         share: Any = None,
         words: Any = None,
     ) -> None:
-        self.keys = tuple(dict.fromkeys(keys))
+        self.keys = (keys,) if isinstance(keys, str) else tuple(dict.fromkeys(keys))
         self.seconds = None if seconds is None else _checked_seconds(seconds)
         self.otherwise = otherwise
         self.at_once = otherwise  # the answer inside a transaction

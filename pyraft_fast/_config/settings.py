@@ -751,7 +751,7 @@ class Settings:
     leader_tasks: Sequence[Callable[..., Any]] = ()  # functions that only the leader runs
     services: Sequence[Any] = ()  # objects that every node starts and stops; see `Service`
     # Functions with `@write_handler` or `@read_handler`, or a dict of them by command
-    handlers: Sequence[Callable[..., Any]] | Mapping[str, Any] = ()
+    handlers: Sequence[Any] | Mapping[str, Any] = ()
 
     # Internal
     load: str = field(default="", init=False)  # the backup that a new cluster starts from

@@ -44,6 +44,9 @@ def rank(node: Any, key: Key, amount: int) -> list[Any]:
     node.call("zincrby", key, amount, node.call("spop", "bag") or node.random.randrange(9))
     node.call("pexpire", key, 400)
     node.data["top"] = node.call("zscan", key, 0)
+    recent = node.data.setdefault("recent", [])
+    node.call("lpush", "recent", amount)
+    del recent[3:]
     return node.data["top"]
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.handlers.arguments import word_of
 from pyraft_fast._commands.handlers.caller import HandlerCaller
+from pyraft_fast._commands.handlers.held import HeldContainer
 from pyraft_fast._commands.lua.interface import ScriptRow, ScriptRun
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import text
@@ -55,11 +56,32 @@ class HandlerRun(ScriptRun):
     def __init__(self, context: Context, may_write: bool) -> None:
         super().__init__(context, may_write, None)
         self._caller = _WRITER if may_write else _READER
+        self._displaced: list[HeldContainer] = []
 
     def perform(self, values: tuple[Any, ...]) -> object:
         """Run a command, and return its reply. Raises RaftException."""
         words = words_of(values)
-        return plain_reply(self._run(self._admit(words), words))
+        row = self._admit(words)
+        if row.may_convert:
+            return plain_reply(self._run_beside_handler(row, words))
+        return plain_reply(self._run(row, words))
+
+    def _run_beside_handler(self, row: ScriptRow, words: list[str]) -> object:
+        """Run a write on lists or hashes, which the handler may have in its own variables."""
+        store = self._store
+        keys = words[1:2] if row.has_one_key else row.keys_in(words)
+        held = [HeldContainer(store.data, key) for key in keys if store.tracker.has_lent(key)]
+        try:
+            return self._run(row, words)
+        finally:
+            for container in held:
+                if not container.follow_command():
+                    self._displaced.append(container)
+
+    def check_displaced(self) -> None:
+        """The handler has returned. Raises RuntimeError if a change of it was lost."""
+        for container in self._displaced:
+            container.check_unchanged()
 
     def _check_permission(self, row: ScriptRow, words: list[str]) -> None:
         verdict = self._gate.admit(self._caller if row.is_write else _WRITER, row.signature, words)

@@ -29,7 +29,8 @@ Key: TypeAlias = Annotated[str, KEY_MARK]
 """A `str` that names a key. Permissions and groups go by a handler's keys."""
 
 Function: TypeAlias = Callable[..., Any]
-Handlers: TypeAlias = Sequence[Function] | Mapping[str, Any]
+# To mypy, a list of functions with different signatures is no list of callables.
+Handlers: TypeAlias = Sequence[Any] | Mapping[str, Any]
 KINDS: Final = (str, bytes, int, float, Decimal)
 POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 
@@ -219,7 +220,11 @@ class HandlerSignature:
         step = 1 if is_open or first == last else positions[1] - first
         if positions != list(range(first, last + 1, step)):
             raise self._error("its keys must be next to each other")
-        return Keys(first, -1 if is_open else last, step)
+        if last <= self.least:
+            return Keys(first, last, step)
+        if not is_open and (last < len(self.fixed) or self.more is not None):
+            raise self._error("an optional key must be its last parameter")
+        return Keys(first, -1, step)
 
     def checksum(self) -> int:
         """Changes with any type or default."""

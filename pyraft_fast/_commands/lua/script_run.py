@@ -238,6 +238,7 @@ class ScriptRow:
         self.has_one_key = spec.data_keys == ONE_KEY and spec.find_keys is None
         self.has_only_keys = spec.data_keys == Keys(1, -1, 1) and spec.find_keys is None
         self.may_create: bool = self.changes_data and spec.name not in ("del", "unlink")
+        self.may_convert: bool = self.is_write and spec.group in ("list", "hash")
         self.lists_keys = spec.keyspace in ("list", "page")
         self.moves_keys = spec.name in ("rename", "renamenx", "move", "copy", "swapdb")
         self.is_outcome = self.selects or spec.logged  # it decides what the script changes

@@ -75,6 +75,7 @@ def test_arguments_are_converted_or_refused_before_the_function_runs():
 def test_the_keys_are_those_that_are_annotated(parameters, keys):
     described = spec(defined(parameters))
     assert [key for key, _ in described.keys_in(["name", *"abc"])] == list(keys)
+    assert described.keys.last <= described.least, "cluster clients look up every position"
     assert described.has_any_key == (not keys)
 
 
@@ -89,6 +90,7 @@ def test_the_keys_are_those_that_are_annotated(parameters, keys):
         ("node, *, count: int = 1", "by keyword"),
         ("node, count=1", "write count: int"),
         ("node, key: Key = 'secret'", "cannot have the default"),
+        ("node, a: Key | None = None, b=None", "must be its last"),
         ("node, a: Key, b, *c: Key", "next to each other"),
     ],
 )

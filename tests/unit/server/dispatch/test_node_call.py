@@ -18,6 +18,7 @@ from pyraft_fast._native._resp import encode
 from pyraft_fast._tools.bench import quota_node, workloads
 from pyraft_fast.errors import CommandError, TryAgain, WrongType
 from pyraft_fast.testing import Cluster, Differs
+from pyraft_fast.worker.waiting import Wait
 from tests import ROOT
 from tests.support.samples import sample
 from tests.unit.commands import random_commands, random_data_commands
@@ -136,6 +137,51 @@ def test_calls_and_direct_changes_mix():
         cluster.restart()
         assert cluster.send("lrange", "copy", 0, -1) == ["a", "b", "c"]
         assert cluster.send("lrange", "jobs", 0, -1) == ["b", "c"]
+
+
+@pytest.mark.parametrize(
+    "words",
+    ["rpush jobs d", "lpush jobs d", "lpop jobs", "ltrim jobs 1 2", "lmove jobs jobs left right"],
+)
+def test_a_list_that_a_handler_holds_stays_the_stored_one(words):
+    def body(node):
+        jobs = node.data["jobs"]
+        node.call(*words.split())
+        assert jobs == node.call("lrange", "jobs", 0, -1)
+        jobs.append("last")
+        return jobs
+
+    with run(body) as cluster:
+        cluster.send("rpush", "jobs", *"abc")
+        cluster.send("expire", "jobs", 100)
+        assert cluster.send("run") == cluster.send("lrange", "jobs", 0, -1)
+        assert cluster.send("ttl", "jobs") > 0
+
+
+@pytest.mark.parametrize("words", ["hexpire hash 9 fields 1 a", "hdel hash a", "lpop list"])
+@pytest.mark.parametrize("fetches_again", [False, True])
+def test_a_change_to_a_container_that_has_lost_its_place_is_an_error(words, fetches_again):
+    def body(node):
+        record, jobs = node.data["hash"], node.data["list"]
+        node.call(*words.split())
+        if fetches_again:
+            record, jobs = node.data.setdefault("hash", {}), node.data.setdefault("list", [])
+        record["b"] = "2"
+        jobs.append("b")
+
+    with run(body) as cluster:
+        cluster.send("hset", "hash", "a", 1)
+        cluster.send("rpush", "list", "a")
+        if fetches_again:
+            cluster.send("run")
+            assert cluster.send("hget", "hash", "b") + cluster.send("rpop", "list") == "2b"
+        else:
+            with pytest.raises(RuntimeError, match=r"fetch it from node\.data again"):
+                cluster.send("run")
+
+
+def test_a_handler_can_wait_for_one_key():
+    assert Wait("jobs").keys == ("jobs",)
 
 
 def test_calls_go_to_the_database_of_their_handler_until_it_selects_another():

@@ -1,0 +1,49 @@
+"""Keeps a list or dict that a handler holds in step with its calls.
+
+    jobs = node.data["jobs"]
+    node.call("rpush", "jobs", "b")  # stores a deque in place of the list
+    jobs.pop(0)                      # must still change what is stored
+
+So after such a command, the list gets the new elements and takes its place again. That cannot be
+done for a list that has become empty or very long, or for a hash whose fields now expire. A handler
+that goes on to change one of those fails, because its change would be lost.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._native._keyspace import Keyspace
+
+RESTORED_ELEMENTS_MAX: Final = 10_000  # each call copies them; `node.data` has the same limit
+
+
+class HeldContainer:
+    """The list or dict at a key that the handler has fetched or assigned."""
+
+    def __init__(self, data: Keyspace, key: str) -> None:
+        self._data = data
+        self._key = key
+        self._value: Any = data.live(key)
+        self._contents: Any = None  # once it has lost its place
+
+    def follow_command(self) -> bool:
+        """Call this after a command on the key. Returns False if the container lost its place."""
+        held, stored = self._value, self._data.live(self._key)
+        if stored is held or held is None or isinstance(held, (str, bytes)):
+            return True
+        if type(held) is list:
+            held[:] = stored or ()
+            if 0 < len(held) <= RESTORED_ELEMENTS_MAX:
+                self._data.keep(self._key, held)
+                return True
+        self._contents = held.copy()
+        return False
+
+    def check_unchanged(self) -> None:
+        """Raise RuntimeError if it was changed after it lost its place, and not assigned again."""
+        if self._value != self._contents and self._data.live(self._key) is not self._value:
+            raise RuntimeError(
+                f"node.call has replaced or removed the value of {self._key!r:.100}, so later "
+                "changes to the old object are not stored: fetch it from node.data again"
+            )
