@@ -114,7 +114,7 @@ cdef int seek(words, Sought* sought) except -1:
 cdef PyObject* text_of(words, Py_ssize_t place) noexcept:
     """The word at `place` if it is an exact str, whose hashing runs no user code; else NULL."""
     cdef PyObject* word
-    if type(words) is list and place < PyList_GET_SIZE(words):
+    if isinstance(words, list) and place < PyList_GET_SIZE(words):
         word = PyList_GET_ITEM(words, place)
         if type(<object> word) is str:
             return word

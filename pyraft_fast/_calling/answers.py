@@ -8,29 +8,25 @@ from pyraft_fast._limits import ANSWER_BYTES_MAX
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.errors import HandlerError, RaftException, ReplyError, text_of
 from pyraft_fast.machines._execution.raised import pack_object
-from pyraft_fast.protocol._failures import Failure, details_of
-from pyraft_fast.protocol.replies import IN_PROCESS, NilArray
+from pyraft_fast.protocol._answers import PackedAnswer, RawReply
+from pyraft_fast.protocol._failures import details_of
+from pyraft_fast.protocol._plain import unpack_plain
 
 
-def unwrap_once(reply: Any, has_details: bool = True) -> Any:
-    """The answer of the write inside RAFT.ONCE, for a session that keeps types.
+def decode_answer(reply: object, has_details: bool = True) -> Any:
+    """The value in the reply to a write that may have been repeated.
 
-    An error is returned, not raised. If the write has come again, the answer is as a Redis client
-    would see it, and an error is a `ReplyError`.
+    An error is returned, not raised. If the write has come again, that is a `ReplyError`.
     """
-    if type(reply) is not dict or len(reply) != 1:
+    if type(reply) is PackedAnswer:
+        return unpack_plain(reply.data)
+    if type(reply) is not RawReply:
         return reply
-    if IN_PROCESS in reply:
-        value = reply[IN_PROCESS]
-        return None if isinstance(value, NilArray) else value
-    if "bypass" not in reply:
-        return reply
-    stored = reply["bypass"]
-    if isinstance(stored, Failure) and stored.error is not None:
-        return stored.error
-    if isinstance(stored, Failure) and stored.details and has_details:
-        return ReplyError(stored.details)
-    return decode_resp(stored)
+    if reply.error is not None:
+        return reply.error
+    if reply.details and has_details:
+        return ReplyError(reply.details)
+    return decode_resp(bytes(reply.data))
 
 
 def decode_resp(encoded: bytes) -> Any:

@@ -100,6 +100,11 @@ def failure_of(
     return error
 
 
+def is_unknown_command(error: BaseException, name: str) -> bool:
+    """Whether a node lacks this command. As in Redis, that reply has no code of its own."""
+    return type(error) is CommandError and str(error).startswith(f"unknown command '{name}'")
+
+
 def _restore(error: RaftException, details: Details) -> None:
     """Restore an error's details, but let no reply replace its methods or Python's own fields."""
     notes = details.attributes.get("__notes__")

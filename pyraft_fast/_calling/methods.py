@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from pyraft_fast._calling import blocked_threads
+from pyraft_fast._commands.machine_call import PROGRAM, machine_call, with_words
 from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
@@ -24,7 +25,7 @@ from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, shape_of
 from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
 from pyraft_fast.machines._versions.release import classes_of
-from pyraft_fast.protocol._tracing import TRACE_MODULE, in_current_trace
+from pyraft_fast.protocol._tracing import TRACE_MODULE, current_trace
 
 M = TypeVar("M", bound=Machine)
 Ask = Callable[[list[Any]], Future]  # sends the words of a command, and may change them
@@ -60,9 +61,10 @@ def _answering(kind: type[Machine]) -> Callable[..., Answer[Any]]:
 def _call(
     method: Method, ask: Ask, answering: Callable[..., Answer[Any]]
 ) -> Callable[..., Answer[Any]]:
-    name, answer = method.name, method.answer
-    plains = [parameter.form.plain for parameter in method.parameters]
-    count = -1 if method.keywords else len(plains)
+    name = method.name
+    answer = method.answer
+    encoders = [parameter.form.word for parameter in method.parameters]
+    count = -1 if method.keywords else len(encoders)
 
     def call(*args: Any, **kwargs: Any) -> Answer[Any]:
         if kwargs or len(args) != count:
@@ -70,12 +72,12 @@ def _call(
         else:
             words = [name]
             for at in range(count):
-                words.append(plains[at](args[at]))
-        if TRACE_MODULE in sys.modules:
-            words[0] = in_current_trace(name)
-        return answering(ask(words), answer)
+                words.append(encoders[at](args[at]))
+        traceparent = current_trace() if TRACE_MODULE in sys.modules else None
+        return answering(ask(machine_call(words, PROGRAM, traceparent)), answer)
 
-    call.__name__, call.__doc__ = method.function.__name__, method.function.__doc__
+    call.__name__ = method.function.__name__
+    call.__doc__ = method.function.__doc__
     call.__signature__ = method.signature  # type: ignore[attr-defined]
     return _awaited(call)
 
@@ -95,13 +97,13 @@ class Waiting:
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
         self._find = find  # raises if there is no such machine
         self._ask = ask
-        self._made: dict[type[Machine], Any] = {}
+        self._by_class: dict[type[Machine], Any] = {}
 
     def __getitem__(self, kind: type[M]) -> M:
         self._find(kind)
-        if kind not in self._made:
-            self._made[kind] = _WaitingCalls(Calls(kind, self._ask))
-        return self._made[kind]  # type: ignore[no-any-return]
+        if kind not in self._by_class:
+            self._by_class[kind] = _WaitingCalls(Calls(kind, self._ask))
+        return self._by_class[kind]  # type: ignore[no-any-return]
 
 
 class MachineCalls:
@@ -113,14 +115,14 @@ class MachineCalls:
     def __init__(self, find: Callable[[type[Any]], object], ask: Callable[..., Future]) -> None:
         self._find = find  # raises if there is no such machine
         self._ask = ask
-        self._made: dict[type[Machine], Any] = {}
+        self._by_class: dict[type[Machine], Any] = {}
         self.sync = Waiting(find, partial(ask, blocks=True))
 
     def __getitem__(self, kind: type[M]) -> type[M]:
         self._find(kind)
-        if kind not in self._made:
-            self._made[kind] = Calls(kind, self._ask)
-        return self._made[kind]  # type: ignore[no-any-return]
+        if kind not in self._by_class:
+            self._by_class[kind] = Calls(kind, self._ask)
+        return self._by_class[kind]  # type: ignore[no-any-return]
 
 
 class _WaitingCalls:
@@ -139,7 +141,8 @@ class _WaitingCalls:
                 return blocked_threads.wait_for(call(*args, **kwargs))
             return call(*args, **kwargs).get(None)
 
-        wait.__name__, wait.__doc__ = call.__name__, call.__doc__
+        wait.__name__ = call.__name__
+        wait.__doc__ = call.__doc__
         wait.__signature__ = call.__signature__  # type: ignore[attr-defined]
         vars(self)[name] = wait
         return wait
@@ -187,7 +190,7 @@ class OrderedSender:
                 call = self._skip(call)
                 continue
             try:
-                sent = self._ask([*call.cmd])
+                sent = self._ask(with_words(call.cmd, list(call.cmd)))
             except BaseException:  # of a signal handler; later calls must not wait for this one
                 sent = Future(call.cmd)
                 sent.set(Uncertain("the call was interrupted"))

@@ -27,6 +27,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._calling.failures import OURS
 from pyraft_fast._calling.sessions import ClientSession, ClusterClock, Sessions
+from pyraft_fast._commands.envelope import PROBE_MS, make_envelope
 from pyraft_fast.errors import (
     SURELY_NOT,
     ClusterDown,
@@ -38,7 +39,6 @@ from pyraft_fast.errors import (
     Uncertain,
 )
 from pyraft_fast.machines._classes.shape import Method
-from pyraft_fast.protocol.replies import IN_PROCESS
 
 TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
 SILENCE_SECONDS: Final = 5.0  # a healthy node replies within half of this
@@ -115,7 +115,7 @@ class Operation:
         self._is_probe_sent = False
         self._last_error: BaseException | None = None
 
-    def prefix(self, now: float) -> list[Any]:
+    def envelope(self, now: float) -> list[Any]:
         """The words that go before the command in an attempt that is sent now.
 
         A write keeps its first deadline, but a blocking one gets a new one.
@@ -128,13 +128,13 @@ class Operation:
             session = self._session = self._sessions.take()
         if self._is_probe_due:
             self._is_probe_sent = True
-            return ["RAFT.ONCE", session.name, session.number, 0]
+            return make_envelope(session.name, session.number, PROBE_MS)
         if self.kind.waits or not session.until:
             seconds = PLAIN_WRITE_SECONDS if self.is_plain else SHARE * (self.deadline - now)
             session.until = now + seconds
         if self.kind.waits or not session.until_ms:
             session.until_ms = self.clock.time_ms(session.until)
-        return ["RAFT.ONCE", session.name, session.number, session.until_ms]
+        return make_envelope(session.name, session.number, session.until_ms)
 
     def left(self, now: float) -> float:
         """Seconds until the timeout."""
@@ -240,7 +240,7 @@ class Operation:
         """A final error. If the attempts have used up a write's time, it says what they got."""
         if type(error) is not TooLate:
             return error
-        text = f"{self.name}: {error}".replace(IN_PROCESS, "")
+        text = f"{self.name}: {error}"
         if self._last_error is not None:
             text += f"; the attempt before it got: {self._last_error}"
         return TooLate(text)

@@ -8,36 +8,39 @@ one msgpack string, or an error. From there on, a call takes the same way as any
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
-from pyraft_fast._calling.answers import error_line, unwrap_once
-from pyraft_fast._commands.data.once import NAME, WRAPPED_AT
+from pyraft_fast._calling.answers import decode_answer, error_line
+from pyraft_fast._commands.envelope import split_envelope, wrap
+from pyraft_fast._commands.machine_call import REMOTE, machine_call
 from pyraft_fast._commands.spec import Source
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._limits import ARGC_MAX
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.plain import to_json
 from pyraft_fast.machines._values.value_type import PREPARED
+from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._failures import with_details
 from pyraft_fast.protocol._plain import pack_plain, unpack_plain
-from pyraft_fast.protocol._tracing import traced
+from pyraft_fast.protocol._tracing import checked_trace
 from pyraft_fast.protocol.replies import NO_REPLY
+
+MACHINE: Final = Source.MACHINE
 
 
 def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
     """A call with one word for each argument. `find` looks up a command. Raises CommandError."""
-    name_at = WRAPPED_AT if len(words) > WRAPPED_AT and words[0].lower() == NAME else 0
-    if len(words) - name_at == 3:
-        words = [*words[:name_at], traced(words[name_at], words[-1]), words[-2]]
-    if len(words) - name_at != 2:
+    envelope, command = split_envelope(words)
+    if len(command) not in (2, 3):
         raise CommandError("a packed call is a name and its packed arguments")
-    row = find(words[name_at])
+    name, packed, *trace = command
+    row = find(name)
     if row is None or row.refusal is not None:
-        return words[:-1] if row is None else words  # the gate will refuse it
-    if row.whole.spec.source is not Source.MACHINE:  # other commands rely on getting text
+        return wrap(envelope, [name])  # the gate will refuse it
+    if row.whole.spec.source is not MACHINE:  # other commands rely on getting text
         raise CommandError("this connection carries only calls to machines")
     try:
-        arguments = unpack_plain(raw(words[-1]))
+        arguments = unpack_plain(raw(packed))
     except (TypeError, ValueError, RecursionError) as error:
         raise CommandError(f"the arguments are not valid msgpack: {error}") from None
     if type(arguments) is not list or len(arguments) > ARGC_MAX:
@@ -45,14 +48,18 @@ def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
     for at, argument in enumerate(arguments):
         if type(argument) is bytes and argument.startswith(PREPARED):  # it would skip its checks
             arguments[at] = text(argument)
-    return words[:-1] + arguments
+    traceparent = checked_trace(trace[0]) if trace else None
+    return machine_call([*envelope, name, *arguments], REMOTE, traceparent)
 
 
 def pack_reply(value: Any, has_details: bool, shows_traceback: bool) -> Any:
     """The reply for an answer or an error."""
     if value is NO_REPLY:
         return value
-    value = unwrap_once(value, has_details)
+    if type(value) is PackedAnswer:
+        return value.data
+    if type(value) is RawReply:
+        value = decode_answer(value, has_details)
     if isinstance(value, RaftException):
         if not has_details:
             return value
@@ -71,5 +78,5 @@ def as_text(word: Any) -> str:
         return text(word)
     try:
         return to_json(word)
-    except (TypeError, ValueError, OverflowError, RecursionError):
+    except Exception:  # a worker's command may hold the program's own objects
         return ""

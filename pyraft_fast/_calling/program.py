@@ -7,31 +7,29 @@ is a `PendingCall`, and each of its attempts goes to wherever the node is at tha
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._calling import objects
-from pyraft_fast._calling.answers import unwrap_once
-from pyraft_fast._calling.failures import OURS, failure_of
+from pyraft_fast._calling.answers import decode_answer
+from pyraft_fast._calling.failures import OURS, failure_of, is_unknown_command
 from pyraft_fast._calling.methods import MachineCalls, OrderedSender
 from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
 from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._calling.sessions import ClusterClock, Sessions
 from pyraft_fast._calling.timers import LoopClock, Timers
-from pyraft_fast._calling.worker_frames import CALL, REQUEST
-from pyraft_fast._commands.data.once import END, NAME, WRAPPED_AT
+from pyraft_fast._calling.worker_frames import CALL, REQUEST, write_call
+from pyraft_fast._commands.data.once import END
+from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
 from pyraft_fast._limits import CALLS_MAX
-from pyraft_fast.errors import CommandError, ConfigError, RaftException, ReplyError, TryAgain
+from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.protocol._tracing import renamed
 from pyraft_fast.read_level import ReadLevel, parse_level
 
 SAMPLE_SECONDS: Final = 60.0  # how long a sample of the cluster's clock is used
 TIMEOUT_SECONDS_MAX: Final = 24 * 3600.0  # RAFT.ONCE takes no later deadline
-WORD: Final = re.compile(r"word (\d+)")  # starts the error for one that the log cannot hold
 
 
 def too_many_calls() -> TryAgain:
@@ -96,13 +94,8 @@ class ProgramCall(PendingCall):
         self, error: BaseException, is_lost: bool = False, has_no_node: bool = False
     ) -> None:
         """See `PendingCall`."""
-        operation = self.operation
-        if type(error) is CommandError:
-            text = str(error)
-            if operation.kind.is_write and (word := WORD.match(text)):
-                error = CommandError(f"word {int(word[1]) - WRAPPED_AT}{text[word.end() :]}")
-            elif not operation.is_plain and text.startswith(f"unknown command '{self.cmd[0]}'"):
-                error = TryAgain(text)  # the node belongs to a worker with another release
+        if not self.operation.is_plain and is_unknown_command(error, self.cmd[0]):
+            error = TryAgain(str(error))  # the node belongs to a worker with another release
         PendingCall.failed(self, error, is_lost, has_no_node)
 
 
@@ -128,9 +121,11 @@ class ProgramSender(Sender):
         self, words: list[Any], blocks: bool, level: ReadLevel | None, timeout: float | None
     ) -> Future:
         """Call a machine's command, and retry it for `timeout` seconds unless that is None."""
-        engine, name = self.node.engine, words[0]
-        method, pinned = self.node.machines.methods[name]
-        words[0] = renamed(name, pinned)
+        engine = self.node.engine
+        name = words[0]
+        machines = self.node.machines
+        method = machines.methods[name]
+        words[0] = machines.pinned_names[name]
         if timeout is None and (engine.remote is None or engine.elsewhere() is None):
             if method.is_write:
                 return engine.submit(words)  # type: ignore[no-any-return]
@@ -139,7 +134,7 @@ class ProgramSender(Sender):
             return engine.submit(words)  # type: ignore[no-any-return]
         kind = self._kinds.get(name)
         if kind is None:
-            release = self.node.machines.versions.lineages[name.partition(".")[0]].newest
+            release = machines.versions.lineages[name.partition(".")[0]].newest
             kind = self._kinds[method.name] = kind_of(release.shape.kind, method)
         call = self._new_call(words, kind, timeout, 0)
         call.level = level
@@ -163,8 +158,8 @@ class ProgramSender(Sender):
         spec = worker.table.resolve(words[0])
         if spec is None:
             return CommandKind(is_read=True)
-        if not offset and spec.name in (NAME, END):  # the program has sessions of its own
-            return CommandKind(waits=self._kind_in_table(words[WRAPPED_AT:], 0).waits)
+        if not offset and spec.name in (ONCE, END):  # the program has sessions of its own
+            return CommandKind(waits=self._kind_in_table(inner_command(words), 0).waits)
         if spec.local or (spec.logged and offset):  # RAFT.ONCE cannot carry it
             return CommandKind(waits=spec.is_blocking, may_repeat=False)
         return CommandKind(spec.logged, not spec.logged, spec.is_blocking)
@@ -177,7 +172,8 @@ class ProgramSender(Sender):
         now = self.clock.time()
         operation = Operation(self.sessions, self.cluster_clock, words, kind, now, timeout)
         call = ProgramCall(self, operation, offset)
-        call.level = call.packed = None
+        call.level = None
+        call.packed = None
         return call
 
     def _start(self, call: ProgramCall, blocks: bool) -> Future:
@@ -201,7 +197,9 @@ class ProgramSender(Sender):
             Sender.send_later(self, call, seconds)
 
     def _attempt(self, call: ProgramCall, blocks: bool) -> None:
-        operation, engine, now = call.operation, self.node.engine, self.clock.time()
+        operation = call.operation
+        engine = self.node.engine
+        now = self.clock.time()
         remote = engine.elsewhere()
         if remote is not None and remote.lines.trouble is not None:
             call.failed(remote.lines.no_node(), has_no_node=True)
@@ -213,12 +211,13 @@ class ProgramSender(Sender):
         elif not call.may_send():
             return
         elif remote is None:
-            self._send_here(call, operation.prefix(now))
+            self._send_here(call, operation.envelope(now))
         elif call.packed is None:
             level = None if call.level is None else str(call.level)
-            remote.lines.send(call, [CALL, 0, operation.prefix(now), call.cmd, level], blocks)
+            message = [CALL, 0, operation.envelope(now), write_call(call.cmd), level]
+            remote.lines.send(call, message, blocks)
         else:
-            message = [REQUEST, 0, operation.prefix(now), call.packed, call.worker_offset]
+            message = [REQUEST, 0, operation.envelope(now), call.packed, call.worker_offset]
             remote.lines.send(call, message, blocks)
 
     def _sample_clock(self, call: ProgramCall) -> None:
@@ -235,21 +234,23 @@ class ProgramSender(Sender):
             self.cluster_clock.sample(sampling.value, sent, self.clock.time())
             self.send(call)
 
-    def _send_here(self, call: ProgramCall, prefix: list[Any]) -> None:
-        engine, kind = self.node.engine, call.operation.kind
+    def _send_here(self, call: ProgramCall, envelope: list[Any]) -> None:
+        engine = self.node.engine
+        kind = call.operation.kind
         words = call.cmd if call.packed is None else objects.unpack(call.packed)
         if kind.method is not None and kind.is_read:
             attempt = engine.submit_read(words, call.level, kind.waits)
         else:
-            attempt = engine.submit_here([*prefix, *words], call.worker_offset)
+            attempt = engine.submit_here(wrap(envelope, words), call.worker_offset)
         call.depend_on(attempt)
         call.giver = attempt.giver
         attempt.add_done_callback(partial(self._answered, call))
 
     def _answered(self, call: ProgramCall, attempt: Future) -> None:
-        kind, value = call.operation.kind, attempt.value
+        kind = call.operation.kind
+        value = attempt.value
         if kind.is_write:
-            value = unwrap_once(value)
+            value = decode_answer(value)
             if type(value) is ReplyError:
                 value = failure_of(value, OURS, kind.module, is_own_program=True)
         if isinstance(value, BaseException):

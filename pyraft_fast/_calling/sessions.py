@@ -11,7 +11,7 @@ from math import inf
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import END
-from pyraft_fast.protocol.replies import IN_PROCESS
+from pyraft_fast._commands.envelope import session_name
 
 ENDED_AT_ONCE: Final = 1000  # sessions in one command
 
@@ -39,14 +39,17 @@ class Sessions:
     """
 
     def __init__(self, keeps_types: bool) -> None:
-        self._prefix = IN_PROCESS if keeps_types else ""
+        self._keeps_types = keeps_types
         self._idle: list[ClientSession] = []
 
     def take(self) -> ClientSession:
         """A session for the next write, whose number it has."""
-        session = self._pop_idle() or ClientSession(self._prefix + secrets.token_urlsafe(12))
+        session = self._pop_idle()
+        if session is None:
+            session = ClientSession(session_name(secrets.token_urlsafe(12), self._keeps_types))
         session.number += 1
-        session.until = session.until_ms = 0
+        session.until = 0
+        session.until_ms = 0
         return session
 
     def _pop_idle(self) -> ClientSession | None:
@@ -92,15 +95,18 @@ class ClusterClock:
 
     def sample(self, clock_ms: int, sent: float, received: float) -> None:
         """Take a sample, if it is more precise than the last one or contradicts it."""
-        least_ms, most_ms = clock_ms - received * 1000, clock_ms - sent * 1000
+        least_ms = clock_ms - received * 1000
+        most_ms = clock_ms - sent * 1000
         is_contradicted = not least_ms <= self._ahead_ms <= most_ms
         if is_contradicted or received - sent < self._round_trip_seconds:
-            self._ahead_ms, self._round_trip_seconds = most_ms, received - sent
+            self._ahead_ms = most_ms
+            self._round_trip_seconds = received - sent
         self.sampled_at = received
 
     def forget(self) -> None:
         """The estimate has proved wrong."""
-        self.sampled_at, self._round_trip_seconds = -inf, inf
+        self.sampled_at = -inf
+        self._round_trip_seconds = inf
 
     def time_ms(self, now: float) -> int:
         """The cluster's time, erring on the late side."""

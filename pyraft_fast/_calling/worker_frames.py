@@ -21,12 +21,40 @@ import struct
 from collections.abc import Iterator
 from typing import Any, Final
 
-from pyraft_fast.protocol._plain import unpack_plain
+from pyraft_fast._commands.machine_call import REMOTE, MachineCall, machine_call, trace_of
+from pyraft_fast._commands.words import Words
+from pyraft_fast._native._entry import packb
+from pyraft_fast.protocol._answers import PackedAnswer
+from pyraft_fast.protocol._plain import Traced, unpack_plain
+from pyraft_fast.protocol._tracing import checked_trace
 
 CALL, REQUEST, INTEREST, PLAIN, OBJECTS, RESP, ERROR, LEAVING = range(8)
 LENGTH: Final = struct.Struct("!Q")
 HEAD: Final = struct.Struct("!QBI")  # the length, and the head of a msgpack array
 ARRAY: Final = 0xDD
+ANSWER_HEAD: Final = bytes([0x93, PLAIN])  # a msgpack array of three, and its first element
+
+
+def write_call(call: Words) -> list[Any]:
+    """The WORDS of a call to a machine."""
+    words = list(call)
+    traceparent = trace_of(call)
+    if traceparent is not None:
+        words[0] = Traced(words[0], traceparent)
+    return words
+
+
+def read_call(words: list[Any]) -> MachineCall:
+    """The reverse of `write_call`."""
+    head = words[0]
+    if type(head) is Traced:
+        return machine_call([head.name, *words[1:]], REMOTE, checked_trace(head.traceparent))
+    return machine_call(words, REMOTE, None)
+
+
+def answer_message(number: int, answer: PackedAnswer) -> bytes:
+    """A PLAIN message, whose DATA are packed already."""
+    return ANSWER_HEAD + packb(number) + answer.data
 
 
 def frame_of(messages: list[bytes]) -> bytes:

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
+from pyraft_fast._commands.envelope import is_probe, replace_inner
 from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec, Source
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.table import unknown_command
@@ -30,7 +31,6 @@ from pyraft_fast.errors import (
 )
 
 WAIT: Final = object()  # the verdict "ask again later"
-ONCE_UNTIL_AT: Final = 3  # the position of the deadline in RAFT.ONCE
 LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one, clients move on
 
 
@@ -42,7 +42,8 @@ class Signature:
         self.name = name
         self.least = least
         self.most = most
-        self.write = self.read = False
+        self.write = False
+        self.read = False
         self.needs_data = False  # although it is neither, like SUBSCRIBE
         self.before_auth = False
         self.runs_program = False  # a script, a handler or a machine, which may take any time
@@ -59,9 +60,12 @@ class Signature:
     def follow(self, spec: CommandSpec) -> None:
         """Copy the fields of a spec."""
         self.spec = spec
-        self.least, self.most = spec.least + 1, sys.maxsize if spec.most == ANY else spec.most + 1
-        self.write, self.read = spec.kind == WRITE, spec.kind == READ
-        self.needs_data, self.before_auth = spec.needs_data, spec.before_auth
+        self.least = spec.least + 1
+        self.most = sys.maxsize if spec.most == ANY else spec.most + 1
+        self.write = spec.kind == WRITE
+        self.read = spec.kind == READ
+        self.needs_data = spec.needs_data
+        self.before_auth = spec.before_auth
         self.is_internal = spec.is_internal
         self.runs_program = spec.runs_script or spec.source is not Source.BUILT_IN
 
@@ -195,7 +199,7 @@ class Gate:
 
     def _admit_wrapped(self, caller: Caller, wrapper: Any, words: Any) -> Any:
         """Judge RAFT.ONCE by the write inside it."""
-        if words[ONCE_UNTIL_AT] in ("0", 0) and not caller.is_nested:
+        if is_probe(words) and not caller.is_nested:
             return self._admit_probe(caller, wrapper, words)
         try:
             command, inner = wrapper.unwrap(words)
@@ -206,7 +210,7 @@ class Gate:
             return verdict
         wrapper.prepare(words)  # while they still have the arguments that the caller has sent
         if command.prepare is not None:
-            words[len(words) - len(inner) :] = inner
+            replace_inner(words, inner)
         return None
 
     def _admit_probe(self, caller: Caller, wrapper: Any, words: Any) -> Any:
@@ -229,8 +233,8 @@ class Gate:
             return Uncertain(f"the answer to this write cannot be looked up: {verdict.wire()}")
         wrapper.prepare(words)
         if command.prepare is not None:  # the log takes only prepared arguments
-            count = len(inner) - 1
-            words[len(words) - count :] = [""] * count
+            blanks = [""] * (len(inner) - 1)
+            replace_inner(words, [inner[0], *blanks])
         return None
 
     @property
@@ -269,7 +273,8 @@ class Gate:
         """Return WAIT until the caller has waited for `seconds`, and then `error`."""
         now = self.clock()
         if not caller.deadline:
-            caller.waits_since, caller.deadline = now, now + seconds
+            caller.waits_since = now
+            caller.deadline = now + seconds
         return WAIT if now < caller.deadline else error
 
     def _is_paused(self, caller: Caller, command: Signature, words: Words) -> bool:

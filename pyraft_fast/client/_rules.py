@@ -22,6 +22,7 @@ from typing import Any, Final, TypeAlias
 from pyraft_fast._calling.failures import failure_of, failures_with
 from pyraft_fast._calling.operation import READ, CommandKind, Operation
 from pyraft_fast._calling.sessions import ClusterClock, Sessions, farewells
+from pyraft_fast._commands.envelope import unwrap_answer
 from pyraft_fast._config.address import Address
 from pyraft_fast._limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast._native._resp import encode_command
@@ -38,7 +39,6 @@ from pyraft_fast.errors import (
     Uncertain,
 )
 from pyraft_fast.protocol._plain import unpack_plain
-from pyraft_fast.protocol.replies import IN_PROCESS
 from pyraft_fast.read_level import parse_level
 
 CONNECT_SECONDS: Final = 2.0
@@ -136,11 +136,13 @@ class ClusterState:
         """Route a command. The result without a number only serves to fetch the map."""
         if not self.map.is_needed:
             return self
-        number, known = self.map.group_of(name, slot), self.map.members
+        number = self.map.group_of(name, slot)
+        known = self.map.members
         group = self._groups.get(number)
         if group is None:
             group = copy(self)
-            group.number, group.clock = number, ClusterClock()
+            group.number = number
+            group.clock = ClusterClock()
             group._greeting = [GROUPS if words == SLOTS else words for words in self._greeting]
             group.current = self.current if number is None else known.get(number, self._given)[0]
             group = self._groups.setdefault(number, group)
@@ -297,10 +299,11 @@ class ClusterOperation(Operation):
 
     def frame(self, now: float, is_packed: bool = False) -> bytes:
         """The bytes to send. Raises CommandError."""
-        words, method = self.words, self.kind.method
+        words = self.words
+        method = self.kind.method
         if method is not None:
             words = packed(words) if is_packed else written(method, words)
-        return encode_checked([*self.prefix(now), *words])
+        return encode_checked([*self.envelope(now), *words])
 
     def read(self, reply: Any, is_packed: bool = False) -> Any:
         """The answer in a reply, or an error for `failed`."""
@@ -311,13 +314,14 @@ class ClusterOperation(Operation):
                 return unpack_plain(reply)
             except (TypeError, ValueError, RecursionError) as error:
                 return CommandError(f"{self.name} ran, but its answer cannot be read: {error}")
-        if self.kind.method is not None and isinstance(reply, dict) and [*reply] == [IN_PROCESS]:
-            return reply[IN_PROCESS]  # an earlier release leaves a first answer wrapped
+        if self.kind.method is not None and self.kind.is_write:
+            return unwrap_answer(reply)
         return reply
 
     def _error_in(self, reply: ReplyError) -> RaftException:
         if self._group.number and str(reply).startswith("ASK 0 "):
-            self.slot, self._redirection = MACHINE, Moved(str(reply))
+            self.slot = MACHINE
+            self._redirection = Moved(str(reply))
             return self._redirection
         moved = redirection(reply)
         if moved is None:
@@ -327,7 +331,8 @@ class ClusterOperation(Operation):
 
     def redirected(self, moved: Moved) -> Moved:
         """Follow a node's MOVED at the next attempt. A program may have that code too."""
-        self.slot, self._redirection = self._cluster.map.moved(str(moved)), moved
+        self.slot = self._cluster.map.moved(str(moved))
+        self._redirection = moved
         return moved
 
     def failed(
@@ -365,7 +370,8 @@ class ClusterOperation(Operation):
 
     def timed_out(self, is_in_flight: bool = False) -> RaftException:
         """See `Operation`."""
-        seconds, last = f"{self._seconds:g} s", self._last_error
+        seconds = f"{self._seconds:g} s"
+        last = self._last_error
         what = "the command timed out" if last is None else str(last) or type(last).__name__
         if self._may_have_happened(is_in_flight):
             never = ", but it will not happen later" if self.kind.is_write else ""

@@ -14,6 +14,7 @@ from msgspec.inspect import AnyType, StrType
 
 from pyraft_fast._calling.methods import Ask
 from pyraft_fast._calling.operation import CommandKind, kind_of
+from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
@@ -22,7 +23,6 @@ from pyraft_fast.machines._values.codecs import CALL
 from pyraft_fast.machines._values.plain import replace_leaves, to_json
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._plain import pack_plain
-from pyraft_fast.protocol._tracing import TracedName, renamed
 
 Send = Callable[[list[Any], CommandKind], Future]
 
@@ -34,7 +34,7 @@ def asking(machine: type[Machine], send: Send) -> Ask:
 
     def ask(words: list[Any]) -> Future:
         pinned, kind = known[words[0]]
-        words[0] = renamed(words[0], pinned)
+        words[0] = pinned
         return send(words, kind)
 
     return ask
@@ -43,7 +43,8 @@ def asking(machine: type[Machine], send: Send) -> Ask:
 def packed(words: Sequence[Any]) -> list[Any]:
     """A call's name, all its arguments in one word, and any trace. Raises CommandError."""
     name = words[0]
-    trace = [name.traceparent] if type(name) is TracedName else []
+    traceparent = trace_of(words)
+    trace = [] if traceparent is None else [traceparent]
     try:
         return [name, pack_plain(words[1:]), *trace]
     except (TypeError, ValueError, RecursionError) as error:

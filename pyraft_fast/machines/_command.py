@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.machine_call import PROGRAM, source_of, with_words
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
 from pyraft_fast._commands.words import Handler, Words
@@ -21,7 +22,6 @@ from pyraft_fast.machines._execution.runner import CommandRun, GapScreen, Versio
 from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.protocol._tracing import renamed
 
 WATCHED_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
 
@@ -44,23 +44,25 @@ class MachineCommand:
         }
         self._newest_version = max(self._methods)
         self.newest = self._methods[self._newest_version]
-        self.local_name = self.newest.pinned  # see `CommandRun`
-        self.remote_name = self.local_name.encode().decode()  # an equal string, but another object
         self.runs = {version: self._make_run(version) for version in self._methods}
         self._leasts = {version: method.least for version, method in self._methods.items()}
         self._switch = VersionSwitch(
-            name, lineage, executor, self.runs, self._leasts, self._check_count, self.local_name
+            name, lineage, executor, self.runs, self._leasts, self._check_count
         )
 
     def spec(self) -> list[Any]:
         """Announce a write to the executor, and return the entry for the handler table."""
-        name, lineage, methods = self._name, self._lineage, self._methods
+        name = self._name
+        lineage = self._lineage
+        methods = self._methods
         is_write = any(method.is_write for method in methods.values())
         if is_write:
             code = 1 + checksum([[at, lineage.releases[at].types[name]] for at in methods])
             for spelling in self.usual_spellings():
                 self._executor.writes[spelling] = self._switch.find
                 self._executor.codes[spelling] = code
+        if any(form.traits.has_secrets for method in methods.values() for form in method.forms):
+            self._executor.secrets[name] = self._is_secret
         earlier = {version: self._handler(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
@@ -76,15 +78,26 @@ class MachineCommand:
             spellings.append(self._name.upper())
         return spellings
 
+    def _is_secret(self, position: int) -> bool:
+        """Whether the argument at a position, counted from 1, holds a secret in any version."""
+        for method in self._methods.values():
+            is_named = position <= len(method.parameters)
+            parameter = method.parameters[position - 1] if is_named else method.more
+            if parameter is not None and parameter.form.traits.has_secrets:
+                return True
+        return False
+
     def _check_count(self, version: int, words: Words) -> None:
         """Raise TryAgain for a call with a parameter that only a later version has."""
-        method, newest, count = self._methods[version], self.newest, len(words) - 1
+        method = self._methods[version]
+        newest = self.newest
+        count = len(words) - 1
         if method.more is None and method.most < count and (newest.more or count <= newest.most):
             raise self._lineage.mismatch(self._name, self._newest_version, version)
 
     def _check_fields(self, version: int, words: Words) -> None:
         """Raise TryAgain for a record's new field, which a converter that is due would not see."""
-        later = (one for at, one in self._lineage.releases.items() if at > version)
+        later = (release for at, release in self._lineage.releases.items() if at > version)
         steps = [step for release in later for step in release.shape.steps.values()]
         converted = {cls for step in steps for cls in step.old.classes}
         method = self._methods[version]
@@ -97,8 +110,10 @@ class MachineCommand:
         def is_plain(parameter: Parameter) -> bool:
             return parameter.form.is_simple and (method.is_write or parameter.intake is None)
 
-        lineage, method = self._lineage, self._methods[version]
-        release, is_write = lineage.releases[version], method.is_write
+        lineage = self._lineage
+        method = self._methods[version]
+        release = lineage.releases[version]
+        is_write = method.is_write
         run: CommandRun = CommandRun(
             self._transaction, release.machine, method.name, method.positional,
             [param.form.kind if is_plain(param) else None for param in method.parameters],
@@ -108,7 +123,7 @@ class MachineCommand:
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
         if release is lineage.newest:  # the caller expects its own classes
-            run.local_name, run.remote_name = self.local_name, self.remote_name
+            run.own_name = method.pinned
         if method.is_write and version > 1:
             run.screen = _screen(method)
         return run
@@ -123,8 +138,11 @@ class MachineCommand:
 
     def _handler(self, version: int) -> Handler:
         """A plain function, since the handler table reads a command's properties from it."""
-        method, run, methods = self._methods[version], self.runs[version], self._methods.values()
-        release, transaction = self._lineage.releases[version], self._transaction
+        method = self._methods[version]
+        run = self.runs[version]
+        methods = self._methods.values()
+        release = self._lineage.releases[version]
+        transaction = self._transaction
         switch = self._switch
 
         def write(node: Any, words: Words) -> Any:
@@ -163,15 +181,15 @@ class MachineCommand:
             logged = unpackb(packb(words))  # a tuple in an argument of type Any becomes a list
         except CommandError:
             return NotImplemented
-        logged[0] = renamed(words[0], logged[0])
-        answer = self._executor.dry_run(run.dry_run, logged)
+        answer = self._executor.dry_run(run.dry_run, with_words(words, logged))
         if answer is NotImplemented:  # or 20 queued calls would all run twice, without a break
             self._executor.idle.discard(self._name)
         return answer
 
     def _preparing(self, version: int) -> Callable[[list[Any]], None] | None:
         """The gate's check of a new write's arguments, if it needs one."""
-        method, is_earlier = self._methods[version], version < self._newest_version
+        method = self._methods[version]
+        is_earlier = version < self._newest_version
         intakes = [parameter.intake for parameter in method.parameters]
         preparation = Preparation(intakes, method.more.intake if method.more else None)
 
@@ -186,7 +204,7 @@ class MachineCommand:
             with_loop(None, preparation.run, words, bool(wanted))
 
         def guarded(words: list[Any]) -> None:
-            if words[0] is self.local_name:
+            if source_of(words) is PROGRAM:
                 prepare(words)
             else:  # a client takes the call to the next node if a validator hangs on this one
                 self._executor.run_read(check, words)
@@ -200,10 +218,8 @@ class MachineCommand:
 
 def _screen(method: Method) -> GapScreen | None:
     """None if no argument of a command has a generated default."""
-    forms, more = (
-        [parameter.form for parameter in method.parameters],
-        method.more.form if method.more else None,
-    )
+    forms = [parameter.form for parameter in method.parameters]
+    more = method.more.form if method.more else None
     is_needed = any(form.has_generated for form in (*forms, more) if form)
     return GapScreen(forms, more) if is_needed else None
 
@@ -238,7 +254,7 @@ def waiting(
 def _finds(run: CommandRun, executor: MachineExecutor | None, words: Words, is_write: bool) -> bool:
     """Whether a blocked command could finish now."""
     try:
-        if executor is None or (words[0] is run.local_name and not is_write):
+        if executor is None or (source_of(words) is PROGRAM and not is_write):
             answer = run.read(words)
         elif is_write:
             answer = executor.dry_run(run.dry_run, words)

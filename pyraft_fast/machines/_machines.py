@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Protocol, TypeVar, cast
 
+from pyraft_fast._commands.state.results import store_change
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._legacy.machines.earlier_rules import rules_of
@@ -27,7 +28,6 @@ from pyraft_fast.machines._versions.catalog import entry_of
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.registry import Registry
 from pyraft_fast.machines._versions.release import classes_of
-from pyraft_fast.protocol._tracing import renamed
 
 M = TypeVar("M", bound=Machine)
 
@@ -73,7 +73,8 @@ class Machines:
         self._parts: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by title and version
         self._others: dict[int, Any] = {}  # by the id of each machine
         self._known: dict[type[Machine], Machine] = {}
-        self.methods: dict[str, tuple[Method, str]] = {}  # the newest by name, and its pinned name
+        self.methods: dict[str, Method] = {}  # the newest version of each command
+        self.pinned_names: dict[str, str] = {}
 
     def __contains__(self, kind: type[Machine]) -> bool:
         return kind in self._known
@@ -122,8 +123,8 @@ class Machines:
             self._node.worker.handler[name] = command.spec()
             self._earlier_levels.add(lineage, name, command.runs)
             if name in lineage.newest.methods:
-                self.methods[name] = command.newest, command.local_name
-                self._executor.remote_names[command.remote_name] = command.remote_name
+                self.methods[name] = command.newest
+                self.pinned_names[name] = command.newest.pinned
             if len(tables) == 1:
                 for spelling in command.usual_spellings():
                     self._node.store.databases.first_keys[spelling] = tables[0].data
@@ -180,7 +181,7 @@ class Machines:
         machine = title.partition(".")[0]
         if entry_of(self._transaction.databases, machine).is_frozen:
             raise TryAgain(f"{machine} is read-only while it is migrated")
-        self._executor.store([[title, dict.fromkeys(names), {}, []]])
+        self._executor.store([store_change(title, dict.fromkeys(names), {}, ())])
 
     def find(self, kind: type[M]) -> M:
         """This node's instance of a class. Raises ConfigError if it has none."""
@@ -213,7 +214,8 @@ class Machines:
 
     def submit_pinned(self, submit: Callable[[list[Any]], Future], words: list[Any]) -> Future:
         """Call `submit`, so that this program's call gets its own meaning or is refused."""
-        return submit([renamed(words[0], self.methods[words[0]][1]), *words[1:]])
+        words[0] = self.pinned_names[words[0]]
+        return submit(words)
 
     def reading(
         self, kind: type[M], look: Callable[[M], Any],

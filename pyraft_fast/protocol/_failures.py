@@ -21,6 +21,7 @@ from uuid import UUID
 import msgspec
 
 from pyraft_fast.errors import HandlerError, RaftException, ReplyError, program_frames, text_of
+from pyraft_fast.protocol._answers import RawReply
 
 ErrorT = TypeVar("ErrorT", bound=BaseException)
 
@@ -82,20 +83,6 @@ class RemoteTraceback(Exception):
         return cls("\n".join(["the command failed on the node at:", *lines]))
 
 
-class Failure(bytes):
-    """An encoded error reply that has its details attached, and the error if that is at hand."""
-
-    details: str
-    error: RaftException | None
-
-    @classmethod
-    def of(cls, reply: bytes, details: str, error: RaftException | None = None) -> Failure:
-        """Attach the details to a reply."""
-        failure = cls(reply)
-        failure.details, failure.error = details, error
-        return failure
-
-
 def with_details(reply: Any, shows_traceback: bool) -> Any:
     """The reply for a connection that has asked for details."""
     details = ""
@@ -103,8 +90,8 @@ def with_details(reply: Any, shows_traceback: bool) -> Any:
         details = str(reply)
     elif isinstance(reply, RaftException):
         details = details_of(reply)
-    elif type(reply) is dict and isinstance(reply.get("bypass"), Failure):
-        details = reply["bypass"].details
+    elif type(reply) is RawReply:
+        details = reply.details
     if not details:
         return reply
     return ReplyError(details if shows_traceback else _without_traceback(details))
@@ -148,7 +135,8 @@ def describe(line: str, raised: BaseException, pack_object: ObjectCodec | None =
         if isinstance(raised, kind):
             fields.update((name, one) for name in names if (one := getattr(raised, name, None)))
     fields.pop("_is_value", None)
-    attributes, objects = {}, {}
+    attributes = {}
+    objects = {}
     for name, value in (*fields.items(), ("args", raised.args)):
         plain = _pack_small(value)
         if plain is not None:

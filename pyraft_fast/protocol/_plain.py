@@ -10,7 +10,6 @@ from typing import Any, Final
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 
-from pyraft_fast.protocol._tracing import TracedName, traced
 from pyraft_fast.protocol.replies import Boolean
 
 TUPLE, LONG_INT, BOOLEAN, ENCODED, TRACED = range(5)  # msgpack extensions
@@ -29,6 +28,16 @@ class Encoded:
 
     def __init__(self, data: bytes) -> None:
         self.data = data
+
+
+class Traced:
+    """In a worker's message, the name of a call together with its `traceparent`."""
+
+    __slots__ = ("name", "traceparent")
+
+    def __init__(self, name: str, traceparent: str) -> None:
+        self.name = name
+        self.traceparent = traceparent
 
 
 def pack_plain(data: Any) -> bytes:
@@ -53,7 +62,7 @@ def _to_extension(value: Any) -> Any:
     kind: Any
     if type(value) is Encoded:
         return _extension((ENCODED, value.data))
-    if type(value) is TracedName:
+    if type(value) is Traced:
         return _extension((TRACED, pack_plain([value.name, value.traceparent])))
     if isinstance(value, tuple):
         return _extension((TUPLE, pack_plain(list(value))))
@@ -73,7 +82,7 @@ def _from_extension(code: int, data: bytes, depth: int = 0) -> Any:
     if code == ENCODED:
         return Encoded(data)
     if code == TRACED and not depth:
-        return traced(*unpack_plain(data, TUPLE_DEPTH_MAX))
+        return Traced(*unpack_plain(data, TUPLE_DEPTH_MAX))
     if code == BOOLEAN:
         return Boolean(data == b"\x01")
     if code == LONG_INT:

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-NO_REPLY: Final = {"bypass": b""}  # sends nothing; any reply is delivered some other way
-CONTROLS: Final = frozenset({"bypass", "quit", "quit_after_send"})
-# Starts the names of RAFT.ONCE sessions whose first answer is not turned into RESP. It comes in a
-# dict with this one key.
-IN_PROCESS: Final = "\x01"
+from pyraft_fast.protocol._answers import RawReply
+
+NO_REPLY: Final = RawReply(b"")  # sends nothing; any reply is delivered some other way
+# As in pyraft, a handler gives its connection an order by returning a dict with one of these keys.
+BYPASS: Final = "bypass"
+CONTROLS: Final = frozenset({BYPASS, "quit", "quit_after_send"})
 
 
 class Status(str):
@@ -32,8 +33,18 @@ def as_data(answer: Any) -> Any:
     """An answer that a connection will not take for a handler's order, such as {"quit": True}."""
     if type(answer) is not dict or len(answer) != 1:
         return answer
-    is_control = IN_PROCESS in answer or not CONTROLS.isdisjoint(answer)
-    return Map(answer) if is_control else answer
+    return answer if CONTROLS.isdisjoint(answer) else Map(answer)
+
+
+def bypassed_bytes(order: dict[Any, Any]) -> bytes:
+    """The bytes that a handler sends with {"bypass": ...}."""
+    raw = order[BYPASS]
+    return bytes(raw) if isinstance(raw, (bytes, bytearray)) else str(raw).encode()
+
+
+def as_bypass(reply: RawReply) -> object:
+    """A reply in RESP as `node.request` returns it. Our own callers decode theirs."""
+    return reply if reply.is_for_python else {BYPASS: reply.data}
 
 
 class Push(list[Any]):

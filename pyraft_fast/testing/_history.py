@@ -10,7 +10,7 @@ import re
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, unpinned
 from pyraft_fast._commands.state.codes import PLAIN
@@ -132,7 +132,8 @@ class Recorder:
         keys = touching.keys()
         if keys is None:
             return {EVERYTHING: (b"", None)}, []
-        store, changed = self._store, set(keys[0])
+        store = self._store
+        changed = set(keys[0])
         held = {key: held_by(store, key) for key in keys[0]}
         return held, [key for store in touching.stores for key in last_keys(store, changed)]
 

@@ -22,7 +22,7 @@ from pyraft_fast._commands.table import http_error, is_http, unknown_command
 from pyraft_fast._limits import LEADERLESS_SECONDS_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import Loading, NoPerm, RaftException, failure_of_handler
-from pyraft_fast.protocol.replies import CONTROLS, Map, Status
+from pyraft_fast.protocol.replies import BYPASS, CONTROLS, Map, Status
 from pyraft_fast.protocol.resp import resp_io
 
 logger = get_logger("pyraft_fast.worker")
@@ -125,7 +125,8 @@ class WorkerCaller(Caller):
 
     def __init__(self, pio: Any, users: Users) -> None:
         super().__init__(LEADERLESS_SECONDS_MAX)
-        self.is_worker_client = self.is_restricted = True
+        self.is_worker_client = True
+        self.is_restricted = True
         self._pio = pio
         self._users = users
         self._name = DEFAULT
@@ -192,8 +193,8 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
             if not isinstance(reply, dict) or CONTROLS.isdisjoint(reply):
                 pio.write(reply)
                 continue
-            if "bypass" in reply:
-                pio.raw_write(reply["bypass"])
+            if BYPASS in reply:
+                pio.raw_write(reply[BYPASS])
                 continue
             if "quit_after_send" in reply:
                 pio.write(reply["quit_after_send"])
@@ -210,7 +211,8 @@ def _answer(
         return {"quit_after_send": http_error()}
     if spec is None or not caller.is_authenticated:
         return caller.greet(words)
-    gate, command = node.command_gate, signature_of(spec)
+    gate = node.command_gate
+    command = signature_of(spec)
     caller.deadline = 0.0
     while (refusal := gate.admit(caller, command, words)) is WAIT:
         if worker.shutdown_flag:

@@ -10,8 +10,7 @@ from collections import Counter
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import ONCE, inner_command
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.digests.running_digest import OFF, Track
@@ -71,7 +70,7 @@ class Archive:
         log.run([folder, "--json"], lines.append, io.StringIO())
         listed = Counter(tuple(json.loads(line)["command"][:3]) for line in lines if line)
         calls = (
-            words[WRAPPED_AT:] if words[0] == ONCE else words
+            inner_command(words) if words[0] == ONCE else words
             for words in self.simulation.checks.effects
         )
         effects = Counter(tuple(map(str, words[:3])) for words in calls)

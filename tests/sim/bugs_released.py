@@ -68,7 +68,7 @@ RELEASED: Final[list[Bug]] = [
         "key-set-in-a-write",
         "a machine's write may change the leader's `node.data`",
         (
-            "machines._execution.executor:MachineExecutor.run",
+            "machines._execution.executor:MachineExecutor._compute",
             "transaction.notes.seal(copied)",
             "pass",
         ),

@@ -14,8 +14,7 @@ from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import ONCE, inner_command
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.computed import COMPUTED
 from pyraft_fast._commands.state.watches import EXEC
@@ -351,7 +350,7 @@ class Checks:
         keys: dict[Any, None] = {}  # paired with their database's offset, unless that is 0
         commands = [one for one in _entry.decode_record(record) if one[1][0] != COMPUTED]
         for offset, words in commands:
-            words = words[WRAPPED_AT:] if words[0] == ONCE else words
+            words = inner_command(words) if words[0] == ONCE else words
             writes = words[2] if words[0] == EXEC else [words]
             names = [one for write in writes for one in write[1:2] if isinstance(one, str | int)]
             keys.update(((offset, name) if offset < 0 else name, None) for name in names)

@@ -16,6 +16,7 @@ from uuid import uuid4
 from msgspec.msgpack import decode
 
 from pyraft_fast import Index, Machine, Stored, Table, read, write
+from pyraft_fast._commands.envelope import session_name, unwrap_answer, wrap_answer
 from pyraft_fast.errors import RaftException
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import LOST, is_doubtful, is_refused
@@ -168,14 +169,16 @@ class Ledgers(Kind):
         name, now_ms = self.next_name(), await client.ask("raft.clock")
         if type(now_ms) is not int:
             return
-        words = "raft.once", self.key("session"), self.count, now_ms + 20_000, "ledger.book", name
+        session = session_name(self.key("session"), keeps_types=self.count % 2 == 0)
+        words = "raft.once", session, self.count, now_ms + 20_000, "ledger.book", name
 
         async def insist() -> Any:
             twin = await self._other.send(*words)  # a late copy, perhaps on another node
             answer = await client.ask(*words)
             while (is_doubtful(answer) or is_refused(answer)) and not self.resting.done():
                 answer = await client.ask(*words)
-            return next((one for one in (answer, await twin) if isinstance(one, list)), LOST)
+            answers = map(_without_wrapper, (answer, await twin))
+            return next((one for one in answers if isinstance(one, list)), LOST)
 
         await self._note(name, insist())
 
@@ -258,3 +261,10 @@ def _state(machine: Any) -> dict[str, dict[str, Any]]:
         items = machine.host.store.databases.enter(title).data.items()
         state[title] = {name: decode(one) if type(one) is bytes else one for name, one in items}
     return state
+
+
+def _without_wrapper(reply: Any) -> Any:
+    """In RESP2, the map around the answer to a session that keeps types is a flat list."""
+    if isinstance(reply, list) and reply[:1] == list(wrap_answer(None)):
+        return reply[1]
+    return unwrap_answer(reply)

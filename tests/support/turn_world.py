@@ -224,7 +224,7 @@ class World:
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={}, find=self.find, logged={}, noted={}, version=0, find_logged=self.find_logged,
-            stopwatch=Stopwatch(), unknown=CommandStats(), executor=Executor(),
+            stopwatch=Stopwatch(), unknown=CommandStats(), executor=Executor(), command_stats={},
         )  # fmt: skip
         track: Any = SimpleNamespace(every=0, index=0)
         self.applier = Applier(

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.spec import BOTH, CommandSpec
 
 PLANS_MAX: Final = 1024  # per user; each spelling of a name counts
@@ -22,10 +22,12 @@ class Plan:
 
     def __init__(self, spec: CommandSpec, fits: list[Callable[[str], bool]] | None) -> None:
         keys = spec.data_keys
-        self.first, self.last = keys.first, keys.last
+        self.first = keys.first
+        self.last = keys.last
         self.step = keys.step if fits is not None else 0
         self.fits = fits or []
-        self.least = self.most = 0
+        self.least = 0
+        self.most = 0
 
     def allows(self, words: list[str]) -> bool:
         """Whether this call is certainly allowed."""
@@ -52,5 +54,6 @@ def plan_of(user: User, spec: CommandSpec, least: int, most: int) -> Plan | None
         return None
     is_clear = len(spec.accesses) == 1 and spec.access_for is None
     plan = Plan(spec, user.own.fits_for(spec.accesses[0] if is_clear else BOTH))
-    plan.least, plan.most = least, most
+    plan.least = least
+    plan.most = most
     return plan

@@ -7,8 +7,7 @@ from collections.abc import Sequence
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.redis_only import is_foreign
 from pyraft_fast._commands.acl.run_as import AS, AS_READER
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import inner_command, is_wrapped, replace_inner
 from pyraft_fast._config.syntax import Directive
 
 
@@ -34,10 +33,15 @@ def read_renames(lines: Sequence[Directive], catalogue: Catalogue) -> dict[str, 
 def translate(meanings: dict[str, str], commands: list[list[str]]) -> None:
     """Give a client's commands their real names, in place."""
     for words in commands:
-        for at in (0, WRAPPED_AT):
-            name = words[at].lower()
-            if name in meanings:
-                # No command has a NUL, and the error for an unknown one ends the name there.
-                name = words[at] = meanings[name] or f"{words[at]}\0"
-            if name != ONCE or len(words) <= WRAPPED_AT:
-                break
+        _translate_name(meanings, words)
+        if is_wrapped(words):
+            command = inner_command(words)
+            _translate_name(meanings, command)
+            replace_inner(words, command)
+
+
+def _translate_name(meanings: dict[str, str], words: list[str]) -> None:
+    name = words[0].lower()
+    if name in meanings:
+        # No command has a NUL, and the error for an unknown one ends the name there.
+        words[0] = meanings[name] or f"{words[0]}\0"

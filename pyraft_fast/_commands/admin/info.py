@@ -320,11 +320,17 @@ def _cpu(node: AdminHost, info: NodeInfo) -> Fields:
     ]
 
 
+def _times_of(info: NodeInfo, name: str) -> Any:
+    """The `Times` of a command. A machine's write runs on the stage, and the log only stores it."""
+    return info.get("stage_times", {}).get(name) or info["command_stats"][name].times
+
+
 def _commandstats(node: AdminHost, info: NodeInfo) -> Fields:
     """Call counts are exact; times come from a sample."""
     lines = []
     for name, stats in _called(info):
-        each_us = stats.times.sum_ns / max(stats.times.count, 1) / 1000
+        times = _times_of(info, name)
+        each_us = times.sum_ns / max(times.count, 1) / 1000
         lines.append(
             (
                 f"cmdstat_{name}",
@@ -342,10 +348,11 @@ def _errorstats(node: AdminHost, info: NodeInfo) -> Fields:
 
 def _latencystats(node: AdminHost, info: NodeInfo) -> Fields:
     lines = []
-    for name, stats in _called(info):
-        if stats.times.count:
+    for name, _ in _called(info):
+        times = _times_of(info, name)
+        if times.count:
             shares = ((50, 0.5), (99, 0.99), (99.9, 0.999))
-            shown = [f"p{of}={stats.times.share_ns(share) / 1000:.3f}" for of, share in shares]
+            shown = [f"p{of}={times.share_ns(share) / 1000:.3f}" for of, share in shares]
             lines.append((f"latency_percentiles_usec_{name}", ",".join(shown)))
     return lines
 
@@ -404,7 +411,8 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     ):  # fmt: skip
         lines.append((f"raft_{name}", ",".join(info.get(name, []))))
     others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]
-    machines, timers = info.get("machines", []), info.get("timers", [])
+    machines = info.get("machines", [])
+    timers = info.get("timers", [])
     for title, listed in (("peer", others), ("machine", machines), ("timers", timers)):
         for at, item in enumerate(listed):
             shown = ",".join(f"{name}={value}" for name, value in item.items())
@@ -415,7 +423,8 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
 def _keyspace(node: AdminHost, info: NodeInfo) -> Fields:
     lines = []
     for store in node.store.databases.selectable():
-        count, expires = store.live_count(), len(store.deadlines)
+        count = store.live_count()
+        expires = len(store.deadlines)
         if count:
             lines.append((f"db{store.number}", f"keys={count},expires={expires},avg_ttl=0"))
     return lines

@@ -1,14 +1,12 @@
 cimport cython
 
+from pyraft_fast._commands.envelope cimport (
+    NumberedWrite, inner_command, inner_length, inner_name, read_envelope
+)
+from pyraft_fast.protocol._answers cimport PackedAnswer, RawReply
+
 cpdef _record(name, number, until_ms, sessions)
 cdef bytes _encoded(value)
-
-
-@cython.final
-cdef class NumberedWrite:
-    cdef readonly object session, number, until_ms, command_hash
-
-    cpdef list fields(self)
 
 
 cdef class Once:
@@ -21,6 +19,7 @@ cdef class Once:
     cpdef run(self, context, words)
     cpdef admit(self, NumberedWrite write, words)
     cpdef record(self, NumberedWrite write, value)
+    cdef bytes _stored_form(self, PackedAnswer answer)
     cpdef newest(self, name, time_ms)
     cpdef find(self, NumberedWrite write)
     cdef tuple _limits_of(self, word)

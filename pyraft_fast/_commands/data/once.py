@@ -20,6 +20,9 @@ A session is kept for an hour after the deadline of its last write. If the sessi
 the deadline has not passed, the write cannot have happened. Digests cover sequence numbers but not
 answers, because handlers may answer differently on each node.
 
+A machine's answer to a Python caller is stored as the leader has packed it, so a repeat gets the
+same bytes. Any other answer is stored in RESP3.
+
 Of an exception, only the error line is stored. Every node saw the exception itself, and keeps the
 details of the latest ones in its own memory (`protocol._failures`).
 """
@@ -27,18 +30,28 @@ details of the latest ones in its own memory (`protocol._failures`).
 from __future__ import annotations
 
 import sys
-import zlib
 from collections.abc import Callable, Hashable
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.envelope import (
+    ONCE,
+    NumberedWrite,
+    add_command_hash,
+    inner_command,
+    inner_length,
+    inner_name,
+    read_envelope,
+    session_of,
+    with_deadline,
+)
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, unpinned
-from pyraft_fast._commands.state.rules import HASHED_REPEATS
+from pyraft_fast._commands.state.rules import HASHED_REPEATS, PACKED_REPEATS
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Words, arity_error, integer, positive
+from pyraft_fast._commands.words import Words, arity_error, integer
 from pyraft_fast._limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import (
@@ -49,9 +62,10 @@ from pyraft_fast.errors import (
     TooLate,
     TryAgain,
 )
-from pyraft_fast.protocol._failures import Failure, details_of
-from pyraft_fast.protocol._plain import pack_plain
-from pyraft_fast.protocol.replies import IN_PROCESS, Status
+from pyraft_fast.protocol._answers import PackedAnswer, RawReply
+from pyraft_fast.protocol._failures import details_of
+from pyraft_fast.protocol._plain import unpack_plain
+from pyraft_fast.protocol.replies import BYPASS, Status, bypassed_bytes
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
@@ -61,9 +75,9 @@ COMMANDS: Final = Commands("cluster")
 SESSIONS: Final = "sessions"  # the store with each session's latest number
 ANSWERS: Final = "sessions.answers"  # the store with each session's latest answer
 HASHES: Final = "sessions.hashes"  # the store with the hash of the command that got that answer
-NAME: Final = "raft.once"
 END: Final = "raft.end"
-WRAPPED_AT: Final = 4  # position of the wrapped command's name
+# Begins a stored answer that is packed. No reply in RESP begins with this byte.
+PACKED: Final = b"\xc1"
 
 MINUTE_MS: Final = 60_000
 KNOWN_MS: Final = 60 * MINUTE_MS  # how long a session outlives its last write's deadline
@@ -72,33 +86,16 @@ WAITED_MS: Final = 10_000  # time allowed for a blocked write to reach the log o
 CHECK_BYTES: Final = 8 * MIB  # check the total size after storing this many bytes of answers
 SPELLINGS_MAX: Final = 4096  # size of the cache of command names
 DETAILS_MAX: Final = 1024  # sessions for which the details of an exception are kept
-_SOURCE: Final = SimpleNamespace(name=NAME, write=True)  # of an answer that cannot be encoded
-
-
-class NumberedWrite:
-    """The arguments of RAFT.ONCE. `command_hash` is 0 if the write has none."""
-
-    def __init__(self, session: str, number: int, until_ms: int, command_hash: int = 0) -> None:
-        self.session = session
-        self.number = number
-        self.until_ms = until_ms
-        self.command_hash = command_hash
-
-    def fields(self) -> list[Any]:
-        """The constructor's arguments, for a change set. Release 0.7 reads only three."""
-        fields = [self.session, self.number, self.until_ms]
-        if self.command_hash:
-            fields.append(self.command_hash)
-        return fields
-
-    def __str__(self) -> str:
-        return f"write {self.number} of session {self.session}"
+_SOURCE: Final = SimpleNamespace(name=ONCE, write=True)  # of an answer that cannot be encoded
 
 
 class Once:
-    """Deduplicates RAFT.ONCE writes on one node. `execute` runs the wrapped command."""
+    """Deduplicates RAFT.ONCE writes on one node.
 
-    def __init__(self, store: Store, execute: Callable[[Any, Words], Any]) -> None:
+    `execute(context, command, keeps_types)` runs the wrapped command.
+    """
+
+    def __init__(self, store: Store, execute: Callable[[Context, Words, bool], object]) -> None:
         self._store = store  # database 0, which has the time
         self._databases = store.databases
         self._sessions = store.databases.enter(SESSIONS)
@@ -120,24 +117,12 @@ class Once:
 
         A client encodes a retry differently only for a release that does not know this level.
         """
-        number = words[2]
-        if self._store.level < HASHED_REPEATS or (type(number) is str and ":" in number):
-            return
-        command = words[WRAPPED_AT:]
-        command[0] = str(command[0]).lower()
-        try:
-            packed = pack_plain(command)
-        except (TypeError, ValueError, RecursionError):  # the log will refuse it too
-            return
-        words[2] = f"{number}:{zlib.crc32(packed) or 1}"
+        if self._store.level >= HASHED_REPEATS:
+            add_command_hash(words)
 
     def parse(self, words: Words) -> NumberedWrite:
         """Read the arguments in front of the wrapped command. Raises CommandError."""
-        number, command_hash = words[2], 0
-        if type(number) is str and ":" in number and self._store.level >= HASHED_REPEATS:
-            number, _, digits = number.partition(":")
-            command_hash = positive(digits)
-        return NumberedWrite(str(words[1]), positive(number), integer(words[3]), command_hash)
+        return read_envelope(words, self._store.level >= HASHED_REPEATS)
 
     def run(self, context: Context, words: Words) -> object:
         """Apply a logged write, or return its stored answer. Raises RaftException."""
@@ -145,24 +130,25 @@ class Once:
         answer = self.admit(write, words)
         if answer is not None:
             return answer
-        value = self._execute(context, words[WRAPPED_AT:])
+        value = self._execute(context, inner_command(words), write.keeps_types)
         if isinstance(value, Wait):
             return again(value, words, self._store.now_ms)
         if isinstance(value, SURELY_NOT):
             return value
         if context.store is not self._store:  # see `record`; each database has its own waiters
-            context.store.tracker.touch((NAME, write.session))
+            context.store.tracker.touch((ONCE, write.session))
         return self.record(write, value)
 
-    def admit(self, write: NumberedWrite, words: Words) -> dict[str, object] | None:
+    def admit(self, write: NumberedWrite, words: Words) -> PackedAnswer | RawReply | None:
         """Like `find`, with all other reasons for which the write would not run now."""
         answer = self.find(write)
         if answer is not None:
             return answer
-        least, most = self._limits_of(words[WRAPPED_AT])
-        if not least < len(words) - WRAPPED_AT <= most:
-            raise arity_error(str(words[WRAPPED_AT]).lower())
-        now_ms, sessions = self._store.now_ms, self._sessions
+        least, most = self._limits_of(inner_name(words))
+        if not least < inner_length(words) <= most:
+            raise arity_error(str(inner_name(words)).lower())
+        now_ms = self._store.now_ms
+        sessions = self._sessions
         if write.until_ms > now_ms + AHEAD_MS_MAX:
             raise CommandError(
                 f"the time of a write is at most {AHEAD_MS_MAX} ms ahead of RAFT.CLOCK"
@@ -176,27 +162,44 @@ class Once:
 
     def record(self, write: NumberedWrite, value: object) -> object:
         """Record that a write has used up its number, and return the reply for its answer."""
-        name, number, until_ms = write.session, write.number, write.until_ms
+        name = write.session
+        number = write.number
+        until_ms = write.until_ms
         if self._databases.is_digesting:
-            self._databases.change(SESSIONS, NAME, partial(_record, name, number, until_ms))
+            self._databases.change(SESSIONS, ONCE, partial(_record, name, number, until_ms))
         else:
             _record(name, number, until_ms, self._sessions)
-        self._store.tracker.touch((NAME, name))  # a retry may be blocked on another node
-        encoded = _encoded(value)
-        self._keep(name, encoded)
+        self._store.tracker.touch((ONCE, name))  # a retry may be blocked on another node
         if write.command_hash:
             self._hashes[name] = write.command_hash
         else:
             self._hashes.pop(name, None)
-        if not isinstance(value, RaftException):
-            return {IN_PROCESS: value} if name.startswith(IN_PROCESS) else {"bypass": encoded}
-        details = details_of(value)
-        if details:
-            self._details.pop(name, None)
-            self._details[name] = number, details
+        if type(value) is PackedAnswer:
+            self._keep(name, self._stored_form(value))
+            return value
+        encoded = _encoded(value)
+        self._keep(name, encoded)
+        if isinstance(value, RaftException):
+            return self._record_error(write, value, encoded)
+        return value if write.keeps_types else RawReply(encoded)
+
+    def _stored_form(self, answer: PackedAnswer) -> bytes:
+        if self._store.level >= PACKED_REPEATS:
+            return PACKED + answer.data
+        # A node of release 0.7 may get the stored answers in a snapshot.
+        return encode(unpack_plain(answer.data), 3, _SOURCE)
+
+    def _record_error(self, write: NumberedWrite, error: RaftException, encoded: bytes) -> RawReply:
+        """Keep the details of an exception for a repeat, and return its reply."""
+        reply = RawReply(encoded, write.keeps_types)
+        reply.error = error
+        reply.details = details_of(error)
+        if reply.details:
+            self._details.pop(write.session, None)
+            self._details[write.session] = write.number, reply.details
             if len(self._details) > DETAILS_MAX:
                 del self._details[next(iter(self._details))]
-        return {"bypass": Failure.of(encoded, details, value)}
+        return reply
 
     def newest(self, name: str, time_ms: int) -> int:
         """The number of a session's latest write, or 0 if the session is unknown at that time."""
@@ -204,7 +207,7 @@ class Once:
             return 0
         return self._sessions.data.get(name) or 0
 
-    def find(self, write: NumberedWrite) -> dict[str, object] | None:
+    def find(self, write: NumberedWrite) -> PackedAnswer | RawReply | None:
         """Return the stored answer of a repeated write, or None if the write may run now.
 
         Raises TooLate or Forgotten if it may no longer run.
@@ -221,7 +224,7 @@ class Once:
             raise Forgotten(f"{what}, and nothing is known of that session any more")
         raise TooLate(f"{what}: it did not happen, and will not")
 
-    def _repeat(self, write: NumberedWrite, newest: int) -> dict[str, object]:
+    def _repeat(self, write: NumberedWrite, newest: int) -> PackedAnswer | RawReply:
         """The reply to a write whose number is used up. Raises Forgotten."""
         answer = self._answers.get(write.session) if write.number == newest else None
         if answer is None:
@@ -234,8 +237,13 @@ class Once:
                 f"{write} was another command, so this one is refused: give each caller its own "
                 "session, and repeat a write with the same words"
             )
-        failed, details = self._details.get(write.session, (0, ""))
-        return {"bypass": Failure.of(answer, details) if failed == write.number else answer}
+        if write.keeps_types and answer.startswith(PACKED):
+            return PackedAnswer(answer[len(PACKED) :])
+        reply = RawReply(answer, write.keeps_types)
+        failed_number, details = self._details.get(write.session, (0, ""))
+        if failed_number == write.number:
+            reply.details = details
+        return reply
 
     def _limits_of(self, word: Hashable) -> tuple[int, int]:
         """Return the bounds on a write's argument count, which are the same on every node.
@@ -253,7 +261,7 @@ class Once:
         ours = SPECS.get(name)
         if is_programs(agreement, name):
             limits = 0, sys.maxsize
-        elif ours is None or ours.kind != WRITE or name in (NAME, END):
+        elif ours is None or ours.kind != WRITE or name in (ONCE, END):
             raise not_wrappable(name)
         else:
             limits = ours.least, sys.maxsize if ours.most < 0 else ours.most + 1
@@ -263,7 +271,8 @@ class Once:
 
     def _keep(self, name: str, answer: bytes) -> None:
         """Store an answer in place of the previous one, which the client has received."""
-        answers, size = self._answers, len(answer)
+        answers = self._answers
+        size = len(answer)
         if size > ANSWER_BYTES_MAX:
             answers.pop(name, None)
             return
@@ -318,9 +327,10 @@ def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:
 
 def _encoded(value: object) -> bytes:
     """Encode an answer in RESP3."""
-    if type(value) is dict and len(value) == 1 and "bypass" in value:
-        raw = value["bypass"]
-        return bytes(raw) if isinstance(raw, (bytes, bytearray)) else str(raw).encode()
+    if type(value) is dict and len(value) == 1 and BYPASS in value:
+        return bypassed_bytes(value)
+    if type(value) is RawReply:
+        return bytes(value.data)
     return encode(value, 3, _SOURCE)
 
 
@@ -332,15 +342,15 @@ def again(wait: Wait, words: Words, now_ms: int) -> Wait:
     """
     seconds = AHEAD_MS_MAX / 1000 if wait.seconds is None else wait.seconds
     until_ms = now_ms + min(AHEAD_MS_MAX, int(seconds * 1000) + WAITED_MS)
-    inside = words[WRAPPED_AT:] if wait.words is None else wait.words
-    own = (NAME, str(words[1]))
+    inside = inner_command(words) if wait.words is None else wait.words
+    own = (ONCE, session_of(words))
 
     def room(key: Hashable, value: object) -> int:
         return 1 if key == own else wait.room(key, value)
 
     return Wait(
         (*wait.keys, own), wait.seconds, wait.otherwise, wait.takes, room, wait.share,
-        [*words[: WRAPPED_AT - 1], str(until_ms), *inside],
+        with_deadline(words, until_ms, inside),
     )  # fmt: skip
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Any, Final
 
+from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._commands.notifications.events import EXPIRED, GENERIC, HASH, KeyspaceEvents
 from pyraft_fast._commands.spec import CommandSpec
@@ -53,7 +54,8 @@ class KeyObservers:
 
     def track_uses(self, uses: Uses | None) -> None:
         """Record key accesses in `uses`, or stop if it is None."""
-        self._uses, self.tracks_uses = uses, uses is not None
+        self._uses = uses
+        self.tracks_uses = uses is not None
         self.on_switch()
 
     def count_uses(self, key: Key) -> int | None:
@@ -78,7 +80,7 @@ class KeyObservers:
 
     def observed(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap the handler of a logged write for all active observers."""
-        if spec.name == "raft.once":  # the command inside is observed instead
+        if spec.name == ONCE:  # the command inside is observed instead
             return function
         function = self.with_uses(spec, self.with_events(spec, function))
         return self._noting(spec, function) if self._is_tracked else function

@@ -1,14 +1,16 @@
+from pyraft_fast._commands.state.results cimport LoggedResult, Result
+
+
 cdef class Executor:
-    cdef readonly dict codes, remote_names
+    cdef readonly dict codes, secrets
     cdef readonly set timer_writes, idle
     cdef public object timer_round, dry_run, run_read, watch_read
 
-    cpdef remote_name(self, name)
     cpdef bint is_timer(self, words) except -1
     cpdef begin(self, list in_flight)
-    cpdef tuple run(self, words, failure)
+    cpdef Result run(self, words, failure)
     cpdef tuple end(self)
-    cpdef tuple apply(self, words, data, error, bint is_awaited)
-    cpdef store(self, list deltas)
-    cpdef answer(self, words, int kind, packed, error, bint is_awaited)
-    cpdef value_of(self, int kind, packed, error, bint is_awaited)
+    cpdef apply(self, words, LoggedResult result)
+    cpdef store(self, list changes)
+    cpdef answer(self, words, LoggedResult result, error, bint is_awaited, bint stays_packed)
+    cpdef value_of(self, LoggedResult result, error, bint is_awaited, bint stays_packed)

@@ -15,9 +15,10 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.results import LoggedResult, Result, StoreChange
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import RaftException, TryAgain
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Context, Store
@@ -112,9 +113,8 @@ def do_part(context: Context, words: Words) -> None:
         parts.data[str(number)] = piece
 
 
-# The node that runs a call produces the bytes for the log, the changes that later calls must see,
-# and the answer or error.
-Result: TypeAlias = tuple[bytes, list[Any], Any]
+# Makes the caller's error from a command's name and the exception of its program.
+MakeFailure: TypeAlias = Callable[[str, BaseException], RaftException]
 
 
 class Interrupted(BaseException):
@@ -127,7 +127,8 @@ class Executor:
     def __init__(self) -> None:
         # For each write, a checksum of its types and its machine's. The dict is never replaced.
         self.codes: dict[str, int] = {}
-        self.remote_names: dict[str, str] = {}  # see `remote_name`
+        # For each command with secrets among its parameters, whether the word at a position is one.
+        self.secrets: dict[str, Callable[[int], bool]] = {}
         self.timer_writes: set[str] = set()  # the hidden ones that run timers
         self.timer_round = 0  # counts the times that this node has called its due timers as leader
         self.idle: set[str] = set()  # the writes whose last call here changed nothing
@@ -138,21 +139,17 @@ class Executor:
         # Runs any read under its time limit; see `ReadWatch`.
         self.watch_read: Callable[[Any, Any], Any] = self.run_read
 
-    def remote_name(self, name: Any) -> Any:
-        """The string by which a command knows a Python caller in another process."""
-        return self.remote_names.get(name, name) if type(name) is str else name
-
     def is_timer(self, words: list[Any]) -> bool:
         """Whether a call runs a timer: `write key due_ms [error [command]]`, without an error."""
         return words[0] in self.timer_writes and not any(words[3:4])
 
-    def begin(self, in_flight: list[Any]) -> None:
+    def begin(self, in_flight: list[list[list[StoreChange]]]) -> None:
         """Let the following calls see the stored state plus the changes of these batches.
 
         They come oldest first, and each is a list of the changes that `run` has returned.
         """
 
-    def run(self, words: list[Any], failure: Callable[[str, BaseException], Any]) -> Result:
+    def run(self, words: list[Any], failure: MakeFailure) -> Result:
         """Run a call or a migration's step, and store nothing. `failure` makes an error reply."""
         raise NotImplementedError
 
@@ -163,7 +160,7 @@ class Executor:
         """Whether a call has fetched or replaced an item with such fields since `watch_unknown`."""
         return False
 
-    def abort(self, error: Any) -> Result:
+    def abort(self, error: RaftException) -> Result:
         """Clean up after a call that did not return, and make `error` its result."""
         raise NotImplementedError
 
@@ -171,24 +168,35 @@ class Executor:
         """Whether the calls dealt with deadlines, and when an item that they saw ends, or 0."""
         return False, 0
 
-    def apply(
-        self, words: list[Any], data: bytes, error: Any, is_awaited: bool
-    ) -> tuple[Any, bool]:
-        """Store a result's changes. Returns its answer, and whether there were any.
-
-        `error` is the call's exception, if it was raised on this node. `is_awaited`: its caller
-        is here.
-        """
+    def apply(self, words: list[Any], result: LoggedResult) -> None:
+        """Store the result of a call or of a migration's step."""
         raise NotImplementedError
 
-    def store(self, deltas: list[Any]) -> None:
+    def store(self, changes: list[StoreChange]) -> None:
         """Store the changes of one call."""
         raise NotImplementedError
 
-    def answer(self, words: list[Any], kind: int, packed: Any, error: Any, is_awaited: bool) -> Any:
-        """Decode the answer in a call's result, which may be an error or a `Wait`; see `apply`."""
+    def answer(
+        self,
+        words: list[Any],
+        result: LoggedResult,
+        error: RaftException | None,
+        is_awaited: bool,
+        stays_packed: bool,
+    ) -> object:
+        """The answer in a call's result, which may be an error or a `Wait`.
+
+        `error` is the call's exception, if it was raised on this node. `is_awaited` says that its
+        caller is here. With `stays_packed`, a value comes as a `PackedAnswer`.
+        """
         raise NotImplementedError
 
-    def value_of(self, kind: int, packed: Any, error: Any, is_awaited: bool) -> Any:
+    def value_of(
+        self,
+        result: LoggedResult,
+        error: RaftException | None,
+        is_awaited: bool,
+        stays_packed: bool,
+    ) -> object:
         """Like `answer`, for a call that does not wait."""
         raise NotImplementedError

@@ -13,9 +13,12 @@ from typing import Any, Final
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream
 from pyraft_fast._native import _keyspace
 from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._plain import Encoded
 
-FIXED: Final = frozenset({type(None), bool, int, float, str, bytes, Encoded})
+FIXED: Final = frozenset(
+    {type(None), bool, int, float, str, bytes, Encoded, PackedAnswer, RawReply}
+)
 SMALL_MAX: Final = 256  # elements
 
 

@@ -53,5 +53,6 @@ STORED_ENUMS: Final = 8  # a handler's members of str and int enums are stored a
 FULL_CHECKS: Final = 8  # an entry compares large containers in full; RAFT.REPAIR has PRUNE
 HASHED_REPEATS: Final = 8  # RAFT.ONCE repeats an answer only for the command that got it
 GROUPED_HANDLERS: Final = 8  # the agreement says where a handler's keys are, so groups can run it
+PACKED_REPEATS: Final = 8  # RAFT.ONCE keeps a machine's answer for a Python caller as it was packed
 SCRIPT_BUDGETS: Final = 8  # a script's limits grow with the data that it finds; stops are recorded
 WHOLE_ZADD: Final = 8  # a ZADD that refuses its only member leaves no empty key

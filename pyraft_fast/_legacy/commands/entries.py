@@ -9,8 +9,9 @@ from typing import Any, Final, NoReturn
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.acl.run_as import AS, do_as, run_as
 from pyraft_fast._commands.admin.shared_settings import do_share
-from pyraft_fast._commands.data.once import WRAPPED_AT, do_end, do_once
+from pyraft_fast._commands.data.once import do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
+from pyraft_fast._commands.envelope import inner_name
 from pyraft_fast._commands.spec import CommandSpec, Source
 from pyraft_fast._commands.state.agreement import (
     LEVEL_MIN,
@@ -72,7 +73,7 @@ def _refuse(context: Context, words: Words) -> NoReturn:
 
 
 def _once_without_pins(context: Context, words: Words) -> object:
-    name = str(words[WRAPPED_AT]).lower()
+    name = str(inner_name(words)).lower()
     if unpinned(name) != name:
         raise early_pin(context.store.agreement, name)
     return do_once(context, words)

@@ -1,16 +1,18 @@
 cimport cython
 
+from pyraft_fast._commands.envelope cimport inner_name, is_wrapped
 from pyraft_fast._native._ahead cimport warm_entry
 from pyraft_fast._native._entry cimport Header, header
 from pyraft_fast._native._system cimport monotonic_ns, tick_ns
+from pyraft_fast._server.apply.change_set cimport ChangeSet
+from pyraft_fast._server.apply.results cimport Results
+from pyraft_fast._server.apply.sessions cimport Sessions
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
 from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.reads.queue cimport ReadQueue
 from pyraft_fast._server.writes.batches cimport PiggybackedRead
 from pyraft_fast._server.writes.propose cimport Proposer
-from pyraft_fast._server.reads.queue cimport ReadQueue
-from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._server.apply.change_set cimport ChangeSet
-from pyraft_fast._server.apply.sessions cimport Sessions
-from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
 
 cdef int KIND_COMMANDS, KIND_READ
 cdef Py_ssize_t AT_ONCE_MAX, SIGNATURE_AT
@@ -36,7 +38,8 @@ cdef class Applier:
     cdef public object _has_others, once
     cdef public object founded_ms
     cdef public Sessions sessions
-    cdef public object results
+    cdef public Results results
+    cdef CommandStats _once_stats
     cdef public unsigned long long incarnation
     cdef public unsigned long long index
     cdef public unsigned long long term
@@ -99,3 +102,5 @@ cdef class Applier:
         now=cython.longlong
     )
     cdef _run(self, row, words, origin)
+    @cython.locals(row=BoundCommand)
+    cdef CommandStats _stats_inside(self, wrapped)

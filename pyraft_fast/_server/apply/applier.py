@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT, Once, is_programs
+from pyraft_fast._commands.data.once import Once, is_programs
+from pyraft_fast._commands.envelope import ONCE, inner_name, is_wrapped, unwrapped
 from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import (
     SYSTEM_OFFSET,
@@ -73,7 +73,9 @@ class Applier:
         system: System = OS,
     ) -> None:  # fmt: skip
         self._system = system
-        self._host, self._store, self._data_lock = host, host.store, host.data_lock
+        self._host = host
+        self._store = host.store
+        self._data_lock = host.data_lock
         self._tracker = host.store.tracker
         self._rows = rows
         self._stopwatch: Stopwatch = rows.stopwatch
@@ -95,6 +97,7 @@ class Applier:
         self.results = Results(host.store, rows.executor)
         rows.computed = self._answer_computed
         self.once = host.store.databases.once = Once(host.store, self.run_wrapped)
+        self._once_stats = rows.command_stats.setdefault(ONCE, CommandStats())
         self.incarnation = 0
         self.index = host.store.version = 0  # of the last applied entry; the store counts them, too
         self.term = 0  # of that entry
@@ -115,11 +118,13 @@ class Applier:
 
     def check_with(self, outcomes: OutcomeLog) -> None:
         """Record the outcomes of entries there, and compare those that it already has."""
-        self._outcomes, self._recorded_index = outcomes, outcomes.recorded_index
+        self._outcomes = outcomes
+        self._recorded_index = outcomes.recorded_index
 
     def trace_with(self, track: Track) -> None:
         """Report entries to this track instead of the guard's."""
-        self._track, self._digests_every = track, track.every
+        self._track = track
+        self._digests_every = track.every
 
     def give_way(self) -> None:
         """Yield the processor between records, unless a local client is waiting.
@@ -164,7 +169,8 @@ class Applier:
         self._check_next(head)
         if self._foreign:
             check_known(head.index, record, self._foreign)
-        source, result_header = CommandDecoder(record) if head.count else None, None
+        source = CommandDecoder(record) if head.count else None
+        result_header = None
         if source is not None and record[SIGNATURE_AT] == SYSTEM_OFFSET:
             result_header = self._take_header(record, source)
         change_set = None
@@ -184,7 +190,8 @@ class Applier:
             return
         self.index = head.index  # the rng is seeded from it
         self._begin_digest(self.index)
-        self.applying = self._tracker.is_applying = True
+        self.applying = True
+        self._tracker.is_applying = True
         self._stopwatch.start()
         try:
             with self._data_lock:
@@ -202,7 +209,8 @@ class Applier:
                         self._apply_set(change_set, result_header.batches, source, known)
                     self.results.end()
         finally:
-            self.applying = self._tracker.is_applying = False
+            self.applying = False
+            self._tracker.is_applying = False
         count = head.count - (result_header is not None)
         self.commands += count
         self.commands_total += count
@@ -238,7 +246,8 @@ class Applier:
     def _pause_ttls(self, head: Header) -> None:
         """The time before this entry does not count in `Leases` tables; see `ttl_pause`."""
         goes_on = head.term != self.term or head.count > 0
-        databases, gap_ms = self._host.store.databases, head.time_ms - self.time_ms
+        databases = self._host.store.databases
+        gap_ms = head.time_ms - self.time_ms
         self._are_ttls_paused = ttl_pause.pause(databases, gap_ms, goes_on)
 
     def _begin_digest(self, index: int) -> None:
@@ -270,7 +279,8 @@ class Applier:
         known: dict[str, Any],
     ) -> None:  # fmt: skip
         """Store the results of a change set, and answer the calls that came from this node."""
-        done = decoded = 0
+        done = 0
+        decoded = 0
         for incarnation, start, number, count in batches:
             ops = self.ops = self._own(incarnation, start, number)
             if ops is None:
@@ -288,7 +298,8 @@ class Applier:
     def _execute(self, head: Header, source: CommandDecoder | None, known: dict[str, Any]) -> None:
         """Execute an entry in small pieces, so that each reuses memory that is still in cache."""
         ops = self.ops = self._own(head.incarnation, head.start, head.batch)
-        done = answered = 0
+        done = 0
+        answered = 0
         piece: Sequence[tuple[int, Words]] = []
         while True:
             if source is not None:
@@ -332,7 +343,8 @@ class Applier:
         known: dict[str, Any], change_set: ChangeSet | None,
     ) -> int:  # fmt: skip
         """Execute local commands and the reads between them. Returns the new `answered`."""
-        position, total = 0, len(commands)
+        position = 0
+        total = len(commands)
         while answered < len(ops):
             op = ops[answered]
             if isinstance(op, Origin):
@@ -349,7 +361,9 @@ class Applier:
                     value = self._take_answer(change_set, words)
             else:
                 read = op
-                origin, row, words = read.origin, read.row, read.words
+                origin = read.origin
+                row = read.row
+                words = read.words
                 self.position = (done + position) | PIGGYBACKED
                 value = self._run_piggybacked(row, words, origin)
             origin.take(value, row)
@@ -367,8 +381,7 @@ class Applier:
         except RaftException as refusal:
             reply = error = refusal
         if error is not None:
-            name = words[WRAPPED_AT] if words[0].lower() == ONCE else words[0]
-            self.find_row(0, [name]).stats.fail(error)
+            self.find_row(0, unwrapped(words)).stats.fail(error)
         return reply
 
     def _row_of(self, known: dict[str, Any], offset: int, words: Words) -> Any:
@@ -378,7 +391,8 @@ class Applier:
 
     def _run_piggybacked(self, row: BoundCommand, words: Words, origin: Origin) -> object:
         """Run a read."""
-        stopwatch, stats = self._stopwatch, row.stats
+        stopwatch = self._stopwatch
+        stats = row.stats
         began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
         stats.rest -= 1
         value = row.perform(self._host, words)
@@ -392,9 +406,13 @@ class Applier:
         stats: CommandStats
         if isinstance(row, BoundCommand):
             plain = row  # a typed local is faster when compiled
-            stats, function = plain.stats, plain.function
+            stats = plain.stats
+            function = plain.function
         else:
-            stats, function = row.stats, row.function
+            stats = row.stats
+            function = row.function
+        if stats is self._once_stats and is_wrapped(words):
+            stats = self._stats_inside(words)
         stopwatch = self._stopwatch
         began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
         stats.rest -= 1
@@ -413,7 +431,15 @@ class Applier:
             stopwatch.end(stats, began, now, words, origin)
         return value
 
-    def run_wrapped(self, node: Any, words: Any) -> object:
+    def _stats_inside(self, wrapped: Words) -> CommandStats:
+        """RAFT.ONCE is timed as the write that it wraps, if this node has seen that command."""
+        name = str(inner_name(wrapped))
+        row = self._rows.logged.get(name)
+        if row is not None:
+            return row.stats
+        return self._rows.command_stats.get(unpinned(name.lower()), self._once_stats)
+
+    def run_wrapped(self, node: Any, words: Words, keeps_types: bool) -> object:
         """Run the write that RAFT.ONCE wraps, in the database that it works in."""
         store = node.store
         offset = -store.number
@@ -423,7 +449,11 @@ class Applier:
                 offset = 0
         if store.tracker.is_digesting:  # the write is tracked by itself
             store.tracker.end(ONCE, store.data, store.deadlines)
-        return self.run_inner(offset, words)
+        self.results.stays_packed = keeps_types
+        try:
+            return self.run_inner(offset, words)
+        finally:
+            self.results.stays_packed = False
 
     def run_inner(self, offset: int, words: Words) -> object:
         """Run a write that another one wraps, as if it stood in the log. Errors are returned."""
@@ -465,7 +495,8 @@ class Applier:
             return None
         if self._authors[0] is not self.ops:
             self._authors = self.ops, [op for op in self.ops if isinstance(op, Origin)]
-        place, authors = self.position & (PIGGYBACKED - 1), self._authors[1]
+        place = self.position & (PIGGYBACKED - 1)
+        authors = self._authors[1]
         author = authors[place] if place < len(authors) else None
         return getattr(author, "connection", author)  # of a transaction
 
@@ -544,7 +575,8 @@ class Applier:
 
         Raises StorageError if the file cannot be read. The data are unusable after that.
         """
-        store, lock = self._host.store, self._host.data_lock
+        store = self._host.store
+        lock = self._host.data_lock
         meta = read_meta(path, self._system.disk)
         with lock:
             store.clear()
@@ -578,7 +610,8 @@ class Applier:
                 thawed = yield from thaw_in_steps(item.code, item.value)
                 with lock:
                     store.load_thawed(item.key, thawed, item.deadline_ms)
-                item = thawed = None
+                item = None
+                thawed = None
         self._load_slice(store, slice_)
         self._take_over(meta)
 
@@ -599,7 +632,8 @@ class Applier:
         self.time_ms = meta.time_ms
         self.position = 0
         self._are_ttls_paused = ttl_pause.is_paused(self._host.store.databases)
-        self.commands = self.log_bytes = 0
+        self.commands = 0
+        self.log_bytes = 0
         self.sessions.replace(meta.sessions)
         self._track.replace(meta.index, meta.digests)
         if self._outcomes is not None:

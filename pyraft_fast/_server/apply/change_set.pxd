@@ -1,19 +1,21 @@
 cimport cython
 
 from pyraft_fast._commands.data.once cimport Once
+from pyraft_fast._commands.envelope cimport NumberedWrite, inner_command, is_wrapped
 from pyraft_fast._commands.state.computed cimport Executor
-
-cdef Py_ssize_t WRAPPED_AT
+from pyraft_fast._commands.state.results cimport LoggedResult, read_result
 
 
 @cython.final
 cdef class ChangeSet:
     cdef list _results
-    cdef dict _sessions, _errors
+    cdef dict _writes, _errors
     cdef Executor _executor
     cdef Once _once
 
+    @cython.locals(write=NumberedWrite)
     cpdef bint has_new_numbers(self, time_ms) except -1
+    @cython.locals(result=LoggedResult, write=NumberedWrite)
     cpdef store(self, position)
-    @cython.locals(is_wrapped=bint)
+    @cython.locals(result=LoggedResult, write=NumberedWrite, has_envelope=bint, stays_packed=bint)
     cpdef tuple answer(self, position, list words)

@@ -10,57 +10,72 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT, NumberedWrite, Once, again
+from pyraft_fast._commands.data.once import Once, again
+from pyraft_fast._commands.envelope import NumberedWrite, inner_command, is_wrapped
 from pyraft_fast._commands.state.computed import Executor, not_executed
-from pyraft_fast._native._entry import unpackb
+from pyraft_fast._commands.state.results import read_result, unpack_change_set
 from pyraft_fast.errors import RaftException
 
 
 class ChangeSet:
     """The results of one entry. `errors` has its calls' exceptions, if this node has run them."""
 
-    def __init__(self, data: bytes, errors: dict[int, Any], executor: Executor, once: Once) -> None:
-        self._results, self._sessions = unpackb(data)  # by position
+    def __init__(
+        self, data: bytes, errors: dict[int, RaftException], executor: Executor, once: Once
+    ) -> None:
+        self._results, numbers = unpack_change_set(data)
+        # The calls that use up a number of RAFT.ONCE, by position.
+        self._writes = {position: NumberedWrite(*fields) for position, fields in numbers.items()}
         self._errors = errors
         self._executor = executor
         self._once = once
 
     def has_new_numbers(self, time_ms: int) -> bool:
         """False if a session has moved on, through a write that did not pass the stage."""
-        for name, number, *_ in self._sessions.values():
-            if number <= self._once.newest(name, time_ms):
+        for write in self._writes.values():
+            if write.number <= self._once.newest(write.session, time_ms):
                 return False
         return True
 
     def store(self, position: int) -> None:
         """Store the result of a call whose caller is not here."""
-        result = self._results[position]
-        if result is None:
+        fields = self._results[position]
+        if fields is None:
             return
-        kind, packed, deltas = result
-        self._executor.store(deltas)
-        if position in self._sessions:
-            value = self._executor.value_of(kind, packed, self._errors.get(position), False)
-            self._once.record(NumberedWrite(*self._sessions[position]), value)
+        result = read_result(fields)
+        self._executor.store(result.changes)
+        write = self._writes.get(position)
+        if write is not None:
+            error = self._errors.get(position)
+            value = self._executor.value_of(result, error, False, write.keeps_types)
+            self._once.record(write, value)
 
     def answer(self, position: int, words: list[Any]) -> tuple[object, RaftException | None]:
         """Store the result of a call from this node. Returns its reply, and the error in that."""
-        is_wrapped = position in self._sessions or words[0].lower() == ONCE
-        call = words[WRAPPED_AT:] if is_wrapped else words
-        result = self._results[position]
-        if result is None:
-            earlier = self._once.admit(self._once.parse(words), words) if is_wrapped else None
-            if earlier is None:
-                raise not_executed(call)
-            return earlier, None
-        kind, packed, deltas = result
-        self._executor.store(deltas)
-        value = self._executor.answer(call, kind, packed, self._errors.get(position), True)
-        error = value if isinstance(value, RaftException) else None
-        if position in self._sessions:
-            return self._once.record(NumberedWrite(*self._sessions[position]), value), error
-        if is_wrapped and isinstance(value, Wait):
+        fields = self._results[position]
+        if fields is None:
+            return self._earlier_answer(words), None
+        result = read_result(fields)
+        self._executor.store(result.changes)
+
+        has_envelope = is_wrapped(words)
+        call = inner_command(words) if has_envelope else words
+        write = self._writes.get(position) if has_envelope else None
+        stays_packed = write is not None and write.keeps_types
+        own_error = self._errors.get(position) if result.is_error else None
+        value: Any = self._executor.answer(call, result, own_error, True, stays_packed)
+        error = value if result.is_error else None
+        if write is not None:
+            return self._once.record(write, value), error
+        if has_envelope and result.is_wait:
             return again(value, words, self._once.now_ms()), None
         return value, error
+
+    def _earlier_answer(self, words: list[Any]) -> object:
+        """The reply to a call that the stage has not run. Raises unless the call is a repeat."""
+        if not is_wrapped(words):
+            raise not_executed(words)
+        answer = self._once.admit(self._once.parse(words), words)
+        if answer is None:
+            raise not_executed(inner_command(words))
+        return answer

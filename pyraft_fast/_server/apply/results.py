@@ -19,8 +19,10 @@ from pyraft_fast._commands.state.computed import (
     not_executed,
     outdate,
 )
+from pyraft_fast._commands.state.results import LoggedResult, unpack_results
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._native._entry import Header, unpackb
+from pyraft_fast._commands.upgrades import COMPUTED_STEP
+from pyraft_fast._native._entry import Header
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._server.apply.change_set import ChangeSet
 from pyraft_fast.errors import RaftException
@@ -35,10 +37,14 @@ class Results:
         self._state = store.databases.enter(STATE).data
         self._parts = store.databases.enter(PARTS)
         self._id = b""
-        self._results: dict[int, list[Any]] = {}
-        self._errors: dict[int, Any] = {}
-        self._changed = self._changing = 0
-        self.own_errors: dict[bytes, dict[int, Any]] = {}  # by entry, if this node computed it
+        self._results: dict[int, LoggedResult] = {}
+        self._errors: dict[int, RaftException] = {}
+        self._changed = 0
+        self._changing = 0
+        # Whether the running call's session keeps types, so that its caller decodes the answer.
+        self.stays_packed = False
+        # The exceptions of the calls that this node has run, by the id of their entry.
+        self.own_errors: dict[bytes, dict[int, RaftException]] = {}
         self.on_skipped: Callable[[Header, ResultHeader | None], None] = lambda head, header: None
 
     @property
@@ -69,33 +75,39 @@ class Results:
     def begin(self, header: ResultHeader) -> None:
         """Start an entry that takes effect."""
         if not header.batches:
-            self._results = unpackb(self._data_of(header))
+            self._results = unpack_results(self._data_of(header))
             self._errors = self.own_errors.get(header.id, {})
-            self._changed, self._changing = 0, header.changing
+            self._changed = 0
+            self._changing = header.changing
         if self._parts.data:
             self._parts.flush()
         self._id = self._state[ID] = header.id
 
     def answer(self, position: int, words: list[Any], is_awaited: bool) -> object:
         """Store the changes of the call at a position, and return its answer."""
-        found = self._results.get(position)
-        if found is None:
+        result = self._results.get(position)
+        if result is None:
             raise not_executed(words)
-        changed_before, data = found
         # An error, too, is an answer about the changes before it. They are missing if a command
         # that wraps a call has refused it, which the computing node cannot always foresee.
-        if changed_before != self._changed or get_untracked(self._state, ID) != self._id:
+        if result.changed_before != self._changed or get_untracked(self._state, ID) != self._id:
             raise not_executed(words)
+        self.executor.apply(words, result)
+        if result.changes:
+            self._changed += 1
+        if words[0] == COMPUTED_STEP:
+            return None
         error = self._errors.get(position)
-        answer, has_changed = self.executor.apply(words, data, error, is_awaited)
-        self._changed += has_changed
+        answer = self.executor.answer(words, result, error, is_awaited, self.stays_packed)
         if isinstance(answer, RaftException):
             raise answer
         return answer
 
     def end(self) -> None:
         """Finish the entry."""
-        self._results = self._errors = {}
+        self._results = {}
+        self._errors = {}
         if self._changed != self._changing:
             outdate(self._store)
-        self._changed = self._changing = 0
+        self._changed = 0
+        self._changing = 0

@@ -11,10 +11,12 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._calling.program import too_many_calls
+from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.gate import WAIT, Caller
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
+from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.deferred_call import DeferredCall
@@ -24,14 +26,27 @@ from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN, Reader
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
-from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.protocol._answers import RawReply
+from pyraft_fast.protocol.replies import NIL_ARRAY, as_bypass
 
 NO_ANSWER: Final = object()
 
 
 def late_answer(value: object) -> object:
     """The answer of a command that has blocked, for a caller in Python."""
+    if type(value) is RawReply:
+        return as_bypass(value)
     return None if value is NIL_ARRAY else handed_out(value)
+
+
+def _encoding_error(words: Words, error: CommandError) -> CommandError:
+    """The log names a word that it cannot hold by its position. The caller has seen no envelope."""
+    if is_wrapped(words):
+        try:
+            Batch().add(inner_command(words), 0)
+        except CommandError as inner_error:
+            return inner_error
+    return error
 
 
 def _size_of(words: Words) -> int:
@@ -75,6 +90,8 @@ class Call(Origin):
         """Pass that on to the caller."""
         if isinstance(value, Future):
             self.future.follow(value, late_answer)
+        elif type(value) is RawReply:
+            self.future.set(as_bypass(value))
         else:
             self.future.set(value)
 
@@ -102,7 +119,8 @@ class CallQueue:
         self._window = Window(reader.proposer, reader.read_queue.steady_ns)
         self._writes_waiting = self._writes_answered = 0  # that have passed the window
         self.retry_soon = DeferredCall(loop, self.retry)
-        self._rows, self._idle = rows, rows.executor.idle
+        self._rows = rows
+        self._idle = rows.executor.idle
         self._retry_later = retry_later
         self._program = Caller(LEADERLESS_SECONDS_MAX)
         self._thread_caller = Caller()
@@ -179,7 +197,8 @@ class CallQueue:
         On any obstacle it returns False, and `submit` has to decide. That includes all cases in
         which the gate would look at the data or run the program's validators.
         """
-        reader, words = self.reader, call.words
+        reader = self.reader
+        words = call.words
         row = self._rows.for_calls.get(words[0]) if words and type(words[0]) is str else None
         if row is None or not row.write or row.prepare is not None or row.unwrap is not None:
             return False
@@ -282,4 +301,4 @@ class CallQueue:
         try:
             self.reader.proposer.write(call, call.words, offset)
         except CommandError as error:
-            call.finish(error)
+            call.finish(_encoding_error(call.words, error))

@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._commands.gate cimport Caller
 from pyraft_fast._native._queues cimport Numbers, Queue
 from pyraft_fast._native._resp cimport Parser, drain, encode_into
 from pyraft_fast._native._system cimport send_some
@@ -7,14 +8,16 @@ from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.clients.client_state cimport ClientInfo, InputBuffer
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.reply_budget cimport ReplyBudget
-from pyraft_fast._server.dispatch.origin cimport Origin
-from pyraft_fast._server.writes.propose cimport Proposer
-from pyraft_fast._server.reads.reader cimport Reader
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._commands.gate cimport Caller
+from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.reads.reader cimport Reader
+from pyraft_fast._server.writes.propose cimport Proposer
+from pyraft_fast.protocol._answers cimport PackedAnswer, RawReply
 
 cdef Bounds bounds
 cdef Py_ssize_t SMALL_OUTPUT_BYTES
+
+cdef bint _is_plain(value) noexcept
 
 
 cdef class Connection(Origin):

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from pyraft_fast._calling.packed_calls import pack_reply
+from pyraft_fast._commands.envelope import wrap_answer
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_each
 from pyraft_fast._config.address import address_of
@@ -42,13 +43,24 @@ from pyraft_fast.errors import (
     Uncertain,
 )
 from pyraft_fast.future import Future
+from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._failures import with_details
-from pyraft_fast.protocol.replies import NO_REPLY
+from pyraft_fast.protocol._plain import unpack_plain
+from pyraft_fast.protocol.replies import BYPASS, NO_REPLY, bypassed_bytes
 
 logger = get_logger(__name__)
 
 SMALL_OUTPUT_BYTES = 4096
 SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
+
+
+def _is_plain(value: object) -> bool:
+    """Whether an answer only has to be encoded."""
+    if value is True or type(value) is str or type(value) is int:  # most are
+        return True
+    if type(value) is dict or type(value) is RawReply or type(value) is PackedAnswer:
+        return False
+    return not isinstance(value, Exception)
 
 
 class Mode(Protocol):
@@ -117,7 +129,9 @@ class Connection(Origin):
             with contextlib.suppress(OSError):
                 plain.shutdown(socket.SHUT_WR)
             plain.detach()
-        self.transport = self.socket = self._dispatch = None
+        self.transport = None
+        self.socket = None
+        self._dispatch = None
         self.closing = True
         if self.parked is not None:
             self.parked.leave(None)
@@ -214,7 +228,7 @@ class Connection(Origin):
 
     def deliver(self, value: object, source: object) -> None:
         self.answered += 1
-        is_plain = type(value) is not dict and not isinstance(value, Exception)
+        is_plain = _is_plain(value)
         if not is_plain or self.mute or self.closing or self.wants_details or self.is_packed:
             self.emit(value, source)
         else:
@@ -376,10 +390,15 @@ class Connection(Origin):
             return
         if self.is_packed:
             value = pack_reply(value, self.wants_details, not self.caller.is_restricted)
+        elif type(value) is PackedAnswer:
+            value = wrap_answer(unpack_plain(value.data))
         elif self.wants_details:
             value = with_details(value, not self.caller.is_restricted)
         elif isinstance(value, Exception) and self._is_outage(value) and self.front.is_away():
             value = Loading(str(value))
+        if type(value) is RawReply:
+            self.out += value.data
+            return
         if type(value) is dict and len(value) == 1 and self._control(value, source):
             return
         if self.mute:
@@ -399,9 +418,8 @@ class Connection(Origin):
 
     def _control(self, value: dict[object, object], source: object) -> bool:
         """Obey a one-key control dict of a handler; False when it is an ordinary map."""
-        if "bypass" in value:
-            raw = value["bypass"]
-            self.out += raw if isinstance(raw, (bytes, bytearray)) else str(raw).encode()
+        if BYPASS in value:
+            self.out += bypassed_bytes(value)
             return True
         if "quit_after_send" in value:
             encode_into(self.out, value["quit_after_send"], self.proto, source)
@@ -505,4 +523,5 @@ class Fanout(Origin):
         self.flush()
 
     def lapse(self, error: RaftException) -> None:
-        self.listeners, self.out = None, bytearray()
+        self.listeners = None
+        self.out = bytearray()

@@ -37,6 +37,7 @@ from pyraft_fast._server.dispatch.bound_command import NOWHERE
 from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._server.sharding.interface import COMMANDS as LINKS
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
+from pyraft_fast.protocol._answers import RawReply
 from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim
 from pyraft_fast.read_level import parse_level
 from pyraft_fast.worker import base_worker
@@ -191,7 +192,7 @@ def discard(connection: Connection, words: Words) -> Status:
     "WATCH key ...", "2.2.0", "Makes the next transaction run only if none of these keys changes.",
     group="transactions", in_multi=True, access="", fast=True, needs_data=True,
 )  # fmt: skip
-def watch(connection: Connection, words: Words) -> dict[str, bytes]:
+def watch(connection: Connection, words: Words) -> RawReply:
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
     connection.front.watching.watch(connection, words[1:])
@@ -220,7 +221,7 @@ def client_getname(connection: Connection, words: Words) -> str | None:
     return connection.info.name or None
 
 
-def client_setinfo(connection: Connection, words: Words) -> Reply:
+def client_setinfo(connection: Connection, words: Words) -> Reply | RawReply:
     """CLIENT SETINFO LIB-NAME|LIB-VER value, or ERRORS DETAILED, or CALLS PACKED."""
     field = words[2].lower()
     if not is_plain(words[3]):
@@ -238,7 +239,7 @@ def client_setinfo(connection: Connection, words: Words) -> Reply:
     return OK
 
 
-def _pack_calls(connection: Connection) -> Reply:
+def _pack_calls(connection: Connection) -> RawReply:
     """Let a connection carry nothing but `packed_calls` after this reply."""
     front = connection.front
     is_listening = subscriptions.find(connection) is not None or connection in front.monitors
@@ -378,7 +379,7 @@ def kill(connection: Connection, victims: list[Connection]) -> None:
             victim.abort()
 
 
-def client_reply(connection: Connection, words: Words) -> Status | dict[str, bytes]:
+def client_reply(connection: Connection, words: Words) -> Status | RawReply:
     """CLIENT REPLY ON|OFF|SKIP: SKIP silences the next command alone."""
     mode = words[2].upper()
     if mode == "ON":

@@ -18,7 +18,8 @@ from threading import Lock, get_ident
 from typing import Final
 
 from pyraft_fast._commands.gate import Caller
-from pyraft_fast._commands.state.copies import copied, handed_out
+from pyraft_fast._commands.machine_call import copy_command
+from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._server.clients.front import Front
@@ -55,7 +56,8 @@ class DirectReads:
     """The reads of one node that run in their callers' threads. Any thread may use it."""
 
     def __init__(self, shard: Shard, front: Front) -> None:
-        self._rows, self._state = shard.rows, shard.state
+        self._rows = shard.rows
+        self._state = shard.state
         self._front = front
         self._host = front.host
         self._gate = front.gate
@@ -66,7 +68,8 @@ class DirectReads:
         self._reads: dict[str, DirectRead | None] = {}  # looked up in the serving thread
         self._rows_version = -1
         self._ended_ns = 0  # when the last read ended
-        self._burst_ns = self._gave_way_ns = 0
+        self._burst_ns = 0
+        self._gave_way_ns = 0
         self._context = Context()  # empty like the serving thread's, so decimals round alike
         self._must_repeat = False
         self.thread = 0  # in which a read is running now
@@ -87,7 +90,8 @@ class DirectReads:
             self._burst_ns, self._gave_way_ns = 0, -BURST_NS  # even if the clock stands still
             if not self._await_turn():
                 return None
-        entries_lock, data_lock = queue.lock, self._host.data_lock
+        entries_lock = queue.lock
+        data_lock = self._host.data_lock
         if not entries_lock.acquire(False):
             return None
         try:
@@ -145,6 +149,8 @@ class DirectReads:
             return False  # an entry has changed what the name means
         if state.is_ending() or not state.started.done() or self._front.calls.held:
             return False
+        if self._front.monitors and self._front.workers:  # only the serving thread can show it
+            return False
         gate = self._gate
         if gate.router is not None or gate.admit(self._caller, read.row, words) is not None:
             return False
@@ -154,7 +160,8 @@ class DirectReads:
             return False
 
     def _read(self, level: ReadMode, read: DirectRead, words: Words) -> Future | None:
-        queue, row = self._queue, read.row
+        queue = self._queue
+        row = read.row
         began_ns = queue.steady_ns()
         self._host.store.begin_read(queue.clock_ms)
         self._must_repeat = False
@@ -170,7 +177,8 @@ class DirectReads:
         if ended_ns - began_ns > SLOW_NS:
             read.fines += SLOW_FINE
         if began_ns - self._ended_ns > PAUSE_NS:
-            self._burst_ns, self._ended_ns = 0, began_ns
+            self._burst_ns = 0
+            self._ended_ns = began_ns
         self._burst_ns += max(ended_ns - self._ended_ns, READ_NS_MIN)
         self._ended_ns = ended_ns
         gives_way = began_ns - self._gave_way_ns > PAUSE_NS
@@ -181,7 +189,7 @@ class DirectReads:
     def _perform(self, row: BoundCommand, words: Words) -> object:
         """Like `row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
         try:
-            return self._context.run(row.function, self._host, copied(words))
+            return self._context.run(row.function, self._host, copy_command(words))
         except RaftException as error:
             row.stats.fail(error)
             return error
@@ -195,7 +203,7 @@ class DirectReads:
     def _exits(self, row: BoundCommand, words: Words) -> bool:
         """Run a read again, to tell its own sys.exit() from that of a signal handler."""
         try:
-            row.function(self._host, copied(words))
+            row.function(self._host, copy_command(words))
         except (Exception, SystemExit, NeedsServingThread) as error:
             return isinstance(error, SystemExit)
         return False

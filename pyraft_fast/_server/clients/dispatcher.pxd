@@ -1,16 +1,16 @@
 cimport cython
 
 from pyraft_fast._native._resp cimport Parser
+from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.clients.client_state cimport InputBuffer
 from pyraft_fast._server.clients.connection cimport Connection
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.transactions cimport Transaction, exec_words
 from pyraft_fast._server.clients.window cimport Window
-from pyraft_fast._server.bounds cimport Bounds
-from pyraft_fast._server.writes.propose cimport Proposer
-from pyraft_fast._server.reads.reader cimport Reader
-from pyraft_fast._server.dispatch.rounds cimport ReadGroup
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+from pyraft_fast._server.dispatch.rounds cimport ReadGroup
+from pyraft_fast._server.reads.reader cimport Reader
+from pyraft_fast._server.writes.propose cimport Proposer
 
 cdef Bounds bounds
 cdef Py_ssize_t TAKE_MAX
@@ -37,7 +37,7 @@ cdef class Dispatcher:
     @cython.locals(client=Connection, available=Py_ssize_t, commands=list)
     cdef list _pull(self)
     @cython.locals(
-        client=Connection, front=Front, row=BoundCommand, words=list, group=ReadGroup,
+        client=Connection, front=Front, row=BoundCommand, group=ReadGroup,
         taken=Py_ssize_t, added_bytes=cython.longlong,
         reader=Reader, proposer=Proposer, transaction=Transaction
     )
@@ -48,7 +48,7 @@ cdef class Dispatcher:
     cdef ReadGroup _read(self, BoundCommand row, words, ReadGroup group)
     cdef ReadGroup _end_transaction(self, Transaction transaction, ReadGroup group)
     @cython.locals(client=Connection)
-    cdef _write(self, BoundCommand row, list words)
-    cdef BoundCommand _variant_of(self, BoundCommand row, list words)
+    cdef _write(self, BoundCommand row, words)
+    cdef BoundCommand _variant_of(self, BoundCommand row, words)
     cdef _report(self, BoundCommand row, words)
     cdef _run_at_once(self, BoundCommand row, words)

@@ -96,7 +96,8 @@ class Dispatcher:
 
     def handle_input(self, size: int) -> None:
         """Process `size` new bytes in the parser."""
-        client, front = self.connection, self._front
+        client = self.connection
+        front = self._front
         front.stats.bytes_in += size
         self.input.unanswered_bytes = self.input.unanswered_bytes + size if client.waiting else size
         client.info.seen = front.clock
@@ -116,7 +117,8 @@ class Dispatcher:
                 f"more than {bytes_max:,} bytes of commands are waiting; this command "
                 "and all after it were not executed: read the answers, or send shorter pipelines"
             )
-            self.input.held, client.closing = [], True
+            self.input.held = []
+            client.closing = True
             if client.parked is None:
                 client.reply(error)
             else:
@@ -220,8 +222,10 @@ class Dispatcher:
 
     def run(self, commands: list[list[str]]) -> int:
         """Dispatch commands in order until one has to wait. Returns how many were dispatched."""
-        client, front = self.connection, self._front
-        reader, proposer = front.reader, front.proposer
+        client = self.connection
+        front = self._front
+        reader = front.reader
+        proposer = front.proposer
         group: ReadGroup | None = None  # shared by consecutive reads
         taken = 0
         for words in commands:
@@ -248,7 +252,7 @@ class Dispatcher:
             if client.caller.is_restricted or front.translate is not None:
                 row, words = front.permissions.signed(client, row, words)
             row = self._variant_of(row, words)
-            if isinstance(client.transaction, Transaction):
+            if client.transaction is not None and isinstance(client.transaction, Transaction):
                 transaction = client.transaction
                 if transaction.has_writes:
                     group = reader.run_joined(client, group)
@@ -317,7 +321,7 @@ class Dispatcher:
     def _find(self, name: str) -> Any:
         """The row of a command, or None."""
         client = self.connection
-        if isinstance(client.transaction, Transaction):
+        if client.transaction is not None and isinstance(client.transaction, Transaction):
             transaction = client.transaction
             if transaction.offset != client.offset:
                 return client.rows.find(name, transaction.offset)
@@ -331,12 +335,10 @@ class Dispatcher:
     def _unpack(self, words: list[str]) -> list[str]:
         """The words of a packed call, or none if it has been refused."""
         try:
-            call = unpack_call(words, self._row_of_call)
+            return unpack_call(words, self._row_of_call)
         except CommandError as error:
             self.connection.reply(error)
             return []
-        call[0] = self._front.rows.executor.remote_name(call[0])
-        return call
 
     def _row_of_call(self, name: str) -> Any:
         return self._find(name)
@@ -355,7 +357,8 @@ class Dispatcher:
         client.reply(error)
 
     def _read(self, row: BoundCommand, words: Words, group: ReadGroup | None) -> ReadGroup | None:
-        client, front = self.connection, self._front
+        client = self.connection
+        front = self._front
         row.stats.calls += 1
         # After RPUSH has woken a client, LLEN must not count the element that this client gets.
         if front.promised and not (

@@ -34,8 +34,12 @@ class Stats:
         self.reset()
 
     def reset(self) -> None:
-        self.commands = self.connections = self.rejected = self.evicted = 0
-        self.bytes_in = self.bytes_out = 0
+        self.commands = 0
+        self.connections = 0
+        self.rejected = 0
+        self.evicted = 0
+        self.bytes_in = 0
+        self.bytes_out = 0
         self.per_second = 0
         self._seen = (0.0, 0)
 
@@ -59,8 +63,11 @@ class Front:
     ) -> None:  # fmt: skip
         self.loop = loop
         self.flush_soon = flush_soon
-        self.rows, self.reader = rows, reader
-        self.host, self.gate, self.proposer = reader.host, reader.gate, reader.proposer
+        self.rows = rows
+        self.reader = reader
+        self.host = reader.host
+        self.gate = reader.gate
+        self.proposer = reader.proposer
         self.read_queue = reader.read_queue
         self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
         self.calls = CallQueue(loop, rows, reader, self.retry_later)
@@ -73,7 +80,7 @@ class Front:
         self.translate: Any = None  # applies `rename-command`, if there is any
         self.watching: Any = None  # `ClientWatches`
         self.stats = Stats()
-        self.slow_log = SlowLog(reader.stopwatch)
+        self.slow_log = SlowLog(reader.stopwatch, rows.executor.secrets)
         self.is_parting = False  # the node stops: a refusal also ends its connection
         self.is_cut_off = False  # for so long that waiting clients were disconnected
         self.clock = loop.time()  # advances once a second

@@ -6,23 +6,27 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from pyraft_fast._calling.packed_calls import as_text
+from pyraft_fast._commands.envelope import unwrapped
+from pyraft_fast._commands.machine_call import PROGRAM, source_of
 from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.words import Reply, Words, arity_error, integer, option
 from pyraft_fast._limits import MONITORS_MAX
-from pyraft_fast._server.clients.redaction import quoted, shortened
+from pyraft_fast._server.clients.redaction import quoted, shortened, without_secret_arguments
 from pyraft_fast._server.clients.slow_log import NS_PER_US
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
 
 if TYPE_CHECKING:
     from pyraft_fast._server.clients.connection import Connection
+    from pyraft_fast._server.clients.front import Front
 
 COMMANDS: Final = Commands("server")
 SHOWN_WORDS_MAX: Final = 128
 SHOWN_LENGTH_MAX: Final = 1024  # of a word
 SLOWLOG_SHOWN: Final = 10
+WORKER: Final = "unix:worker"  # libraries parse this address as that of a Unix socket
 EVENT: Final = "command"
 NOTHING_SLOW: Final = (
     "No slow commands were recorded. LATENCY records those that take at least "
@@ -68,7 +72,8 @@ SLOWLOG: Final = (
 )  # fmt: skip
 def slowlog(connection: Connection, words: Words) -> Reply:
     COMMANDS["slowlog"].subcommand_in(words)  # checks the name and the number of words
-    log, name = connection.front.slow_log, option(words[1])
+    log = connection.front.slow_log
+    name = option(words[1])
     if name == "GET":
         if len(words) > 3:
             raise arity_error("slowlog|get")
@@ -102,7 +107,8 @@ LATENCY: Final = (
 )  # fmt: skip
 def latency(connection: Connection, words: Words) -> Reply:
     COMMANDS["latency"].subcommand_in(words)  # checks the name and the number of words
-    log, name = connection.front.slow_log, option(words[1])
+    log = connection.front.slow_log
+    name = option(words[1])
     if name == "HISTOGRAM":
         return _histograms(connection, [word.lower() for word in words[2:]])
     if name == "RESET":
@@ -134,7 +140,8 @@ def _histograms(connection: Connection, names: list[str]) -> Map:
 def _diagnosis(connection: Connection) -> str:
     """Summarize slow commands and commit latency for LATENCY DOCTOR."""
     front = connection.front
-    log, commits = front.slow_log, front.proposer.flow.commits
+    log = front.slow_log
+    commits = front.proposer.flow.commits
     lines = []
     if log.seconds:
         at, took_ms = log.seconds[-1]
@@ -163,7 +170,8 @@ def _ms(nanoseconds: int) -> str:
 
 def _line(text: str) -> PubSubMessage:
     """Encode a line for monitors. It is a simple string in both protocols."""
-    message, line = PubSubMessage(), bytearray(f"+{text}\r\n".encode())
+    message = PubSubMessage()
+    line = bytearray(f"+{text}\r\n".encode())
     message.encoded = [None, None, line, line]
     return message
 
@@ -181,11 +189,26 @@ def monitor(connection: Connection, words: Words) -> Status:
 
 def show(connection: Connection, words: list[str]) -> None:
     """Send a client's command to all monitors."""
-    if words[0].lower() == "raft.link":  # traffic between groups, which includes users
+    if words[0].lower() != "raft.link":  # traffic between groups, which includes users
+        _show(connection.front, connection.offset, connection.info.peer, words)
+
+
+def show_worker_call(front: Front, offset: int, words: Words) -> None:
+    """Send the command of a web server's worker to all monitors, as its program has written it."""
+    _show(front, min(offset, 0), WORKER, unwrapped(words))
+
+
+def show_own_call(front: Front, words: Words) -> None:
+    """The worker that has the node shows its calls to machines, as the other workers do."""
+    if not front.workers or source_of(words) is not PROGRAM:
         return
-    now = time.time()
-    where = f"{database_at(connection.offset)} {connection.info.peer}"
-    shown = shortened([*map(as_text, words)], SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
-    line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
-    for monitor in list(connection.front.monitors):
+    if not unwrapped(words)[0].startswith("zookeeper."):  # that port's traffic, with its passwords
+        show_worker_call(front, 0, words)
+
+
+def _show(front: Front, offset: int, peer: str, words: Words) -> None:
+    texts = [as_text(word) for word in without_secret_arguments(words, front.rows.executor.secrets)]
+    shown = " ".join(map(quoted, shortened(texts, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)))
+    line = _line(f"{time.time():.6f} [{database_at(offset)} {peer}] {shown}")
+    for monitor in list(front.monitors):
         monitor.receive(line)

@@ -25,8 +25,7 @@ from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, signatur
 from pyraft_fast._commands.acl.user import COMMAND, OPTION, Denial, User
 from pyraft_fast._commands.acl.users import DEFAULT
 from pyraft_fast._commands.admin.cluster import refuse_probe
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT as ONCE_WRAPPED_AT
+from pyraft_fast._commands.envelope import ONCE, split_envelope, unwrapped, wrap
 from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, Signature
 from pyraft_fast._commands.notifications.channels import PATTERN
 from pyraft_fast._server.apply.applier import Applier
@@ -81,7 +80,8 @@ class Permissions:
         self._refuse_stranger = refuse_stranger  # in protected mode
         front.translate = partial(translate, users.renames) if users.renames else None
         self._catalogue = Catalogue(front.host.worker_map[0].table)
-        users.on_change, users.on_denied = self._changed, self._denied_to_script
+        users.on_change = self._changed
+        users.on_denied = self._denied_to_script
 
     # Authentication
 
@@ -127,7 +127,9 @@ class Permissions:
     def become(self, connection: Connection, user: User) -> None:
         """Record that a client has authenticated as this user."""
         caller = connection.caller
-        caller.user, caller.is_restricted, caller.is_authenticated = user, not user.allows_all, True
+        caller.user = user
+        caller.is_restricted = not user.allows_all
+        caller.is_authenticated = True
         caller.provisional = None if self._front.gate.startup is None else user.encode()
 
     def begin(self, connection: Connection) -> RaftException | None:
@@ -166,7 +168,8 @@ class Permissions:
             return None
         in_multi = isinstance(connection.transaction, Transaction)
         if denial.about != OPTION:
-            where, shown = MULTI if in_multi else TOPLEVEL, describe(connection)
+            where = MULTI if in_multi else TOPLEVEL
+            shown = describe(connection)
             self.users.denials.record(denial.about, where, denial.name, caller.user.name, shown)
         if in_multi and not caller.is_queueing:
             return refused_at_exec(denial)
@@ -189,8 +192,7 @@ class Permissions:
         A wrapper such as RAFT.ONCE is judged by the command inside. Restricted users may name only
         themselves in RAFT.AS.
         """
-        if words[0].lower() == ONCE:
-            words = words[ONCE_WRAPPED_AT:]
+        words = list(unwrapped(words))
         if words[0].lower() in (AS, AS_READER) and len(words) > WRAPPED_AT:
             if words[1] != signature_of(self.users, user):
                 return Denial(COMMAND, 0, words[0].lower())
@@ -210,13 +212,13 @@ class Permissions:
         """Add the user's name to a script. Other commands are returned as they are."""
         if not row.spec.runs_script and row.name != ONCE:
             return row, words
-        at = ONCE_WRAPPED_AT if row.name == ONCE else 0
-        wrapper = wrapper_of(words[at].lower())
+        envelope, command = split_envelope(words)
+        wrapper = wrapper_of(command[0].lower())
         if not wrapper:
             return row, words
         user = connection.caller.user
         signature = signature_of(self.users, user)
-        words = [*words[:at], wrapper, signature, *words[at:]]
+        words = wrap(envelope, [wrapper, signature, *command])
         found = connection.rows.find(words[0], row.offset)
         return found or row.failing(refused(Denial(COMMAND, 0, row.name), user.name)), words
 
@@ -233,7 +235,8 @@ class Permissions:
             if user is None:
                 self._close(connection)
                 continue
-            caller.user, caller.is_restricted = user, not user.allows_all
+            caller.user = user
+            caller.is_restricted = not user.allows_all
             # A node that replays its log passes through old rules, which must let nobody in.
             if user.name == DEFAULT and self.users.lets_in and self._front.gate.startup is None:
                 caller.is_authenticated = True

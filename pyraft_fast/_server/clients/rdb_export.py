@@ -34,6 +34,7 @@ from pyraft_fast._server.snapshots.backups import IDLE_SECONDS
 from pyraft_fast._server.snapshots.stall_watch import StallWatch
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
+from pyraft_fast.protocol._answers import RawReply
 from pyraft_fast.protocol.replies import NO_REPLY, Status
 
 logger = get_logger(__name__)
@@ -109,7 +110,7 @@ class Export(ParkedReply):
         if self._watch is not None:
             self._watch.note_progress()
         piece = os.read(pipe, PIECE_BYTES)
-        self._connection.emit({"bypass": piece})
+        self._connection.emit(RawReply(piece))
         if not piece:
             self.leave(NO_REPLY)
         elif self._connection.crowded() and not self.done():

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
+from pyraft_fast._commands.envelope import split_envelope, wrap
+from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._server.sharding.interface import ENTRY as GROUPS_ENTRY
@@ -20,6 +23,24 @@ _NAMED: Final = {7: "\\a", 8: "\\b", 9: "\\t", 10: "\\n", 13: "\\r", 34: '\\"', 
 _FORMS: Final = [
     _NAMED.get(byte) or (chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}") for byte in range(256)
 ]
+
+# See `Executor.secrets`.
+SecretParameters: TypeAlias = Mapping[str, Callable[[int], bool]]
+
+
+def without_secret_arguments(words: Words, secrets: SecretParameters) -> Words:
+    """Redact each argument of a machine's command whose type holds a secret, such as SecretStr."""
+    if not (secrets and words):
+        return words
+    envelope, command = split_envelope(words)
+    name, *arguments = command
+    if name == EXEC:  # the log entry of a watched transaction, which holds all its writes
+        return [name]
+    is_secret = secrets.get(unpinned(str(name).lower()))
+    if is_secret is None:
+        return words
+    shown = [REDACTED if is_secret(at) else word for at, word in enumerate(arguments, 1)]
+    return wrap(envelope, [name, *shown])
 
 
 def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[str]:
@@ -70,4 +91,8 @@ def quoted(text: str) -> str:
     """Quote and escape a string as Redis does."""
     if _PLAIN.fullmatch(text):
         return f'"{text}"'
-    return '"' + "".join(_FORMS[byte] for byte in text.encode("utf-8", "surrogateescape")) + '"'
+    try:
+        data = text.encode("utf-8", "surrogateescape")
+    except UnicodeEncodeError:  # a Python caller can pass half a character
+        data = text.encode("utf-8", "surrogatepass")
+    return '"' + "".join(_FORMS[byte] for byte in data) + '"'

@@ -8,7 +8,11 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._server.clients.redaction import shortened
+from pyraft_fast._server.clients.redaction import (
+    SecretParameters,
+    shortened,
+    without_secret_arguments,
+)
 from pyraft_fast._server.dispatch.command_stats import NEVER_NS, Stopwatch
 
 NO_PEER: Final = "0.0.0.0:0"  # Jedis parses the address of every entry
@@ -33,7 +37,8 @@ class SlowLogEntry(NamedTuple):
 class SlowLog:
     """The slow commands of one node. Loop thread only."""
 
-    def __init__(self, stopwatch: Stopwatch) -> None:
+    def __init__(self, stopwatch: Stopwatch, secrets: SecretParameters) -> None:
+        self._secrets = secrets
         self._stopwatch = stopwatch
         self._count = 0
         self._log_ns = self._event_ns = NEVER_NS
@@ -60,6 +65,7 @@ class SlowLog:
         if took_ns >= self._log_ns:
             client = getattr(origin, "connection", origin)  # of a transaction
             info = getattr(client, "info", None)  # only a connection has it
+            words = without_secret_arguments(words, self._secrets)
             self.commands.append(
                 SlowLogEntry(
                     self._count, now, took_ns // NS_PER_US,

@@ -24,6 +24,7 @@ from pyraft_fast._limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
 from pyraft_fast._native._resp import encode_into
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast.errors import ClusterDown, CommandError, ExecAbort, RaftException
+from pyraft_fast.protocol._answers import RawReply
 from pyraft_fast.protocol.replies import NO_REPLY, Push
 
 if TYPE_CHECKING:
@@ -97,7 +98,7 @@ def describe(subscriber: Subscriber | None) -> str:
     "SSUBSCRIBE shardchannel ...", "7.0.0", "Listens to sharded channels.", channels=slice(1, None),
     needs_data=True,
 )  # fmt: skip
-def subscribe(connection: Connection, words: Words) -> dict[str, bytes]:
+def subscribe(connection: Connection, words: Words) -> RawReply:
     front = connection.front
     connection.block()
     channels_of(connection).held[connection] = []
@@ -136,7 +137,7 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
     for channel, text, is_sharded in held:
         (new.publish_sharded if is_sharded else new.publish)(channel, text)
     limit(connection)
-    connection.unblock({"bypass": out}, None)
+    connection.unblock(RawReply(out), None)
 
 
 def _pipelined_subscriptions(connection: Connection) -> list[Words]:
@@ -144,7 +145,8 @@ def _pipelined_subscriptions(connection: Connection) -> list[Words]:
 
     Client libraries send one command per channel, and may have thousands.
     """
-    front, caller = connection.front, connection.caller
+    front = connection.front
+    caller = connection.caller
 
     def is_subscription(words: Words) -> bool:
         if words[0].lower() not in SUBSCRIBING:
@@ -159,10 +161,8 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
     verb = words[0].lower()
     kind = verb.removesuffix("subscribe")
     channels = channels_of(connection)
-    subscriber, backlog = (
-        find(connection) or Subscriber(connection),
-        InitialMessages(out, connection.proto),
-    )
+    subscriber = find(connection) or Subscriber(connection)
+    backlog = InitialMessages(out, connection.proto)
     if sum(map(len, subscriber.names.values())) + len(words) - 1 > SUBSCRIPTIONS_MAX:
         error = CommandError(f"a connection has at most {SUBSCRIPTIONS_MAX:,} subscriptions")
         encode_into(out, error, connection.proto)
@@ -185,7 +185,7 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
 @COMMANDS.connection(
     "SUNSUBSCRIBE [shardchannel] ...", "7.0.0", "Leaves sharded channels.", has_slot=False
 )
-def unsubscribe(connection: Connection, words: Words) -> Push | dict[str, bytes]:
+def unsubscribe(connection: Connection, words: Words) -> Push | RawReply:
     verb = words[0].lower()
     kind = verb.removesuffix("unsubscribe")
     subscriber = find(connection) or Subscriber(connection)
@@ -198,9 +198,13 @@ def unsubscribe(connection: Connection, words: Words) -> Push | dict[str, bytes]
 
 def _unsubscribe_from(start: int, subscriber: Subscriber, kind: str, every: list[str]) -> None:
     """End and confirm a slice of subscriptions. Other clients are served before the next one."""
-    connection, stop = subscriber.connection, start + UNSUBSCRIBES_PER_TURN
-    names, reply = every[start:stop], Push([f"{kind}unsubscribe", None, subscriber.count(kind)])
-    gone, out, proto = _leave(subscriber, kind, names), bytearray(), connection.proto
+    connection = subscriber.connection
+    stop = start + UNSUBSCRIBES_PER_TURN
+    names = every[start:stop]
+    reply = Push([f"{kind}unsubscribe", None, subscriber.count(kind)])
+    gone = _leave(subscriber, kind, names)
+    out = bytearray()
+    proto = connection.proto
     for name in names:
         if name in gone:
             del gone[name]
@@ -208,7 +212,7 @@ def _unsubscribe_from(start: int, subscriber: Subscriber, kind: str, every: list
         reply[1] = name
         encode_into(out, reply, proto)
     limit(connection)
-    connection.emit({"bypass": out})
+    connection.emit(RawReply(out))
     if stop < len(every):
         if not start:
             connection.block()
@@ -219,7 +223,8 @@ def _unsubscribe_from(start: int, subscriber: Subscriber, kind: str, every: list
 
 def _leave(subscriber: Subscriber, kind: str, names: list[str]) -> dict[str, None]:
     """End subscriptions; returns those that existed."""
-    own, channels = subscriber.names[kind], channels_of(subscriber.connection)
+    own = subscriber.names[kind]
+    channels = channels_of(subscriber.connection)
     gone = {name: own.pop(name) for name in names if name in own}
     subscriber.nbytes -= sum(map(len, gone)) + len(gone) * SUBSCRIPTION_BYTES
     channels.leave(subscriber.connection, kind, gone)

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.costs import COMMAND_STEPS_MAX
-from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.databases import database_at, inside
@@ -151,7 +151,8 @@ class Transaction(Origin):
         return row.as_read(enter)
 
     def _exec(self) -> bool:
-        connection, front = self.connection, self._front
+        connection = self.connection
+        front = self._front
         is_watched = connection in front.watching.by_client
         self._is_pipelined = not is_watched and self._may_pipeline()
         if connection.waiting and not self._is_pipelined:
@@ -188,7 +189,8 @@ class Transaction(Origin):
                 return True
             connection.expect(1)
         if not self._is_pipelined:
-            self._is_awaited = connection.blocked = True
+            self._is_awaited = True
+            connection.blocked = True
         return True
 
     def _must_be_one_command(self) -> bool:
@@ -204,7 +206,8 @@ class Transaction(Origin):
         That excludes one that changes the connection, is priced from the present data, may need a
         check of its slot, must be answered before an invalidation, or may have a large reply.
         """
-        connection, front = self.connection, self._front
+        connection = self.connection
+        front = self._front
         budget = connection.budget
         return (
             self._has_data_commands_only
@@ -217,7 +220,8 @@ class Transaction(Origin):
 
     def _admit_again(self) -> object:
         """The gate's verdict at EXEC: the node and the user's rules may have changed by now."""
-        front, caller = self._front, self.connection.caller
+        front = self._front
+        caller = self.connection.caller
         caller.is_queueing = False
         if self.is_broken:
             return ExecAbort("Transaction discarded because of previous errors.")
@@ -273,7 +277,8 @@ class Transaction(Origin):
 
     def encode(self, value: Any, row: object) -> None:
         """Encode the next answer, which `row` has made, or an error if the reply gets too large."""
-        begin, proto = len(self.out), self.connection.proto
+        begin = len(self.out)
+        proto = self.connection.proto
         if issubclass(type(value), Wait):  # a third of the cost of an `isinstance` that fails
             value = value.at_once
         encode_into(self.out, value, proto, row)
@@ -329,7 +334,8 @@ def exec_words(transaction: Transaction) -> ExecWords:
 def _exec_row(read_count: int) -> BoundCommand:
     """The row of a transaction that runs as one read, and counts as `read_count` reads."""
     row = BoundCommand("exec", _run_reads, 1, UNLIMITED, {}, UNREPORTED)
-    row.read, row.read_count = True, read_count
+    row.read = True
+    row.read_count = read_count
     return row
 
 
@@ -362,7 +368,8 @@ def _steps_of(commands: list[tuple[BoundCommand, list[str]]], host: Host) -> int
     """
     steps = 0
     for row, words in commands:
-        spec, context = row.spec, inside(host, database_at(row.offset))
+        spec = row.spec
+        context = inside(host, database_at(row.offset))
         if spec.price is not None and not spec.pages and spec.group != "geo":
             named = [spec.alias_of or spec.name, *words[1:]]
             steps += min(spec.price(context, named, None), COMMAND_STEPS_MAX)

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from weakref import WeakSet
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._commands.spec import Source
 from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.words import Words
@@ -29,7 +30,7 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN
 from pyraft_fast.errors import SURELY_NOT, ClusterDown, Moved, RaftException, TryAgain, WrongType
 from pyraft_fast.future import Future
-from pyraft_fast.protocol._tracing import with_trace_of
+from pyraft_fast.protocol._answers import RawReply
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
@@ -69,6 +70,10 @@ class Waiter(ParkedReply):
         self.has_resumed = False  # its caller polls, and so will come for the answer
         self.outlasts_outages = False
         self.timer: asyncio.TimerHandle | None = None
+
+    def words(self) -> list[Any]:
+        """Its command, in a list that an attempt may change."""
+        return with_words(self.cmd, list(self.cmd))
 
     def leave(self, answer: object) -> None:
         self.waits.end(self, answer)
@@ -125,6 +130,13 @@ class WaiterCall(Call):
             self.waiter.waits.park(self.waiter, value)
         super().deliver(value, source)
 
+    def answer(self, value: object) -> None:
+        """A reply in RESP stays as it is, since the waiter may belong to a connection."""
+        if type(value) is RawReply:
+            self.future.set(value)
+        else:
+            super().answer(value)
+
 
 class Waits:
     """All blocked callers of this node. Loop thread only, except for `post`."""
@@ -176,7 +188,7 @@ class Waits:
             self._starts += 1
             waiter = self._new.popleft()
             waiter.row.noop_score = NOOP_SCORE_MIN  # if there seems to be nothing, skip the log
-            self._front.reader.sample_noop(waiter.row, list(waiter.cmd))
+            self._front.reader.sample_noop(waiter.row, waiter.words())
             self._try(waiter)
 
     def _next_turn(self) -> None:
@@ -189,9 +201,9 @@ class Waits:
         # A program's handler may pass on the `Wait` of one of ours, but has words of its own.
         is_ours = waiter.row.spec.source is Source.BUILT_IN
         if revise is None or self._front.gate.loading or not is_ours:
-            return list(waiter.cmd)
+            return waiter.words()
         try:
-            return revise(list(waiter.cmd), self._store(waiter.database).data.get)
+            return revise(waiter.words(), self._store(waiter.database).data.get)
         except RaftException as error:
             self.end(waiter, error)
             return None
@@ -205,7 +217,8 @@ class Waits:
             return
         waiter.is_trying = True
         attempt = WaiterCall(words, waiter.worker_offset, Future(words))
-        attempt.waiter, attempt.promised = waiter, ()
+        attempt.waiter = waiter
+        attempt.promised = ()
         if waiter.wait is not None and waiter.wait.takes:
             waiter.row.noop_score = 0  # there is something now
             attempt.promised = waiter.keys
@@ -222,7 +235,8 @@ class Waits:
         self._front.calls.resume(attempt, waiter.row)
 
     def _tried(self, attempt: WaiterCall, value: object) -> None:
-        waiter, promised = attempt.waiter, self._front.promised
+        waiter = attempt.waiter
+        promised = self._front.promised
         waiter.is_trying = False
         for key in attempt.promised:
             promised[key] -= 1
@@ -260,7 +274,7 @@ class Waits:
     def _park_unconfirmed(self, waiter: Waiter) -> None:
         """Let a caller wait if this node's data have nothing for it, like earlier callers."""
         if self._front.gate.unavailable() is None:
-            answer = self._front.reader.sample_noop(waiter.row, list(waiter.cmd))
+            answer = self._front.reader.sample_noop(waiter.row, waiter.words())
             if isinstance(answer, Wait):
                 self.park(waiter, answer)
 
@@ -272,7 +286,8 @@ class Waits:
     def _set_aside(self, waiter: Waiter) -> None:
         if waiter in self.waiters:
             self._remove(waiter)
-            waiter.keys, waiter.wait = (), None
+            waiter.keys = ()
+            waiter.wait = None
             self._paused.add(waiter)
 
     def resume(self, waiter: Waiter) -> None:
@@ -306,9 +321,11 @@ class Waits:
         waiter.has_missed = False
         if waiter.keys or waiter.done():
             return  # it has kept its place, or does not need one any more
-        waiter.keys, waiter.otherwise, waiter.wait = wait.keys, wait.otherwise, wait
+        waiter.keys = wait.keys
+        waiter.otherwise = wait.otherwise
+        waiter.wait = wait
         if wait.words is not None:
-            waiter.cmd = with_trace_of(waiter.cmd, wait.words)
+            waiter.cmd = with_words(waiter.cmd, list(wait.words))
         queues = self._queues[waiter.database]
         for key in wait.keys:
             queues.setdefault(key, {}).setdefault(_group_of(wait), {})[waiter] = None

@@ -8,7 +8,7 @@ from pyraft_fast._server.dispatch.origin cimport Origin
 cdef class WorkerCall(Call):
     cdef WorkerConnection worker
     cdef object number
-    cdef bint is_wrapped, is_typed
+    cdef bint is_typed
 
     cpdef answer(self, value)
 
@@ -22,7 +22,7 @@ cdef class WorkerConnection(Origin):
 
     @cython.locals(front=Front, is_alone=bint, sends=bint, asks=bint)
     cdef _receive(self, bytes data)
-    @cython.locals(call=WorkerCall, prefix=list)
+    @cython.locals(call=WorkerCall)
     cdef _take(self, list message)
     cpdef reply(self, WorkerCall call, value)
     cdef bytes _encode(self, WorkerCall call, value)

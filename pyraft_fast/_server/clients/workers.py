@@ -12,7 +12,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from pyraft_fast._calling import objects
-from pyraft_fast._calling.answers import error_line, unwrap_once
+from pyraft_fast._calling.answers import decode_answer, error_line
 from pyraft_fast._calling.worker_frames import (
     CALL,
     ERROR,
@@ -22,12 +22,16 @@ from pyraft_fast._calling.worker_frames import (
     PLAIN,
     RESP,
     FrameReader,
+    answer_message,
     frame_of,
+    read_call,
 )
+from pyraft_fast._commands.envelope import wrap
 from pyraft_fast._ipc.loop import soon
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.clients.calls import Call, late_answer
 from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.monitor import show_worker_call
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast.errors import (
     CommandError,
@@ -38,7 +42,9 @@ from pyraft_fast.errors import (
     mark_fatal,
 )
 from pyraft_fast.future import Future
+from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._plain import pack_plain
+from pyraft_fast.protocol.replies import as_bypass
 from pyraft_fast.read_level import parse_level
 
 NO_FUTURE: Final = Future()
@@ -68,7 +74,6 @@ class WorkerCall(Call):
         self.worker = worker
         self.number = number
         self.is_remote = True
-        self.is_wrapped = False  # in RAFT.ONCE
         self.is_typed = False  # a call to a machine, whose answer is plain data
 
     def interest(self) -> RemoteInterest:
@@ -105,7 +110,9 @@ class WorkerConnection(Origin):
     ) -> None:  # fmt: skip
         Origin.__init__(self)
         self._front = front
-        self._submit, self._settle, self._admits = submit, settle, admits
+        self._submit = submit
+        self._settle = settle
+        self._admits = admits
         self._transport: Transport | None = None
         self._reader = FrameReader()
         self._calls: dict[int, WorkerCall] = {}
@@ -119,7 +126,8 @@ class WorkerConnection(Origin):
         if not self._admits(connection):
             transport.abort()
             return
-        self._transport, self.fd = transport, connection.fileno()
+        self._transport = transport
+        self.fd = connection.fileno()
         self._front.workers[self] = None
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -166,18 +174,18 @@ class WorkerConnection(Origin):
                 front.read_queue.end_turn()
 
     def _take(self, message: list[Any]) -> None:
-        kind, number = message[0], message[1]
+        kind = message[0]
+        number = message[1]
         if kind == INTEREST:
             if number in self._calls:
                 self._calls[number].interest().change(message[2], message[3])
             return
-        _, _, prefix, words, option = message
-        call = WorkerCall(self, number, prefix, 0)
-        call.is_wrapped = len(prefix) > 0
+        _, _, envelope, words, option = message
+        call = WorkerCall(self, number, [], 0)
         self._calls[number] = call
         if kind == CALL:
             call.is_typed = True
-            words[0] = self._front.rows.executor.remote_name(words[0])
+            words = read_call(words)
             if option is not None:
                 call.read_mode = self._front.read_queue.level(_level_of(option))
         else:
@@ -187,7 +195,9 @@ class WorkerConnection(Origin):
             except CommandError as error:
                 self.reply(call, error)
                 return
-        prefix += words
+        call.words = wrap(envelope, words) if envelope else words
+        if self._front.monitors:
+            show_worker_call(self._front, call.offset, words)
         self._submit(call)
 
     # Answers
@@ -197,7 +207,7 @@ class WorkerConnection(Origin):
         del self._calls[call.number]
         if self._transport is None:
             return
-        self._replies.append(self._encode(call, unwrap_once(value) if call.is_wrapped else value))
+        self._replies.append(self._encode(call, value))
         if not self.dirty:
             self.wake(self._front.proposer.dirty)
             self._front.flush_soon()
@@ -206,6 +216,12 @@ class WorkerConnection(Origin):
         soon(self._front.loop, self.reply, call, value)
 
     def _encode(self, call: WorkerCall, value: object) -> bytes:
+        if type(value) is PackedAnswer and call.is_typed:
+            return answer_message(call.number, value)
+        if type(value) is RawReply:
+            value = decode_answer(as_bypass(value))
+        elif type(value) is PackedAnswer:
+            value = decode_answer(value)
         if isinstance(value, BaseException):
             is_leaving = isinstance(value, Unavailable) and self._front.is_stopping()
             return pack_plain([LEAVING if is_leaving else ERROR, call.number, error_line(value)])

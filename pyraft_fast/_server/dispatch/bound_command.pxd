@@ -1,3 +1,5 @@
+cimport cython
+
 from pyraft_fast._server.dispatch.command_stats cimport CommandStats
 from pyraft_fast._commands.gate cimport Signature
 
@@ -22,8 +24,10 @@ cdef class BoundCommand(Signature):
     cdef public BoundCommand whole
     cdef public object waits_if
     cdef public object is_long
+    cdef public object find_inner
     cdef readonly bint has_subcommands, has_price
 
+    @cython.locals(inner=BoundCommand)
     cpdef CommandStats stats_for(self, words)
     cpdef BoundCommand chosen_by(self, words)
     cpdef perform(self, subject, words)

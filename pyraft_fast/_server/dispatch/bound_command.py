@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
 from pyraft_fast._commands.spec import CommandSpec
@@ -63,7 +64,10 @@ class BoundCommand(Signature):
         self.whole = self  # for a blocking row, the underlying command
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
         self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
-        self.has_subcommands = self.has_price = False
+        self.has_subcommands = False
+        self.has_price = False
+        # For RAFT.ONCE, it finds the row of the wrapped command by its name.
+        self.find_inner: Callable[[object], BoundCommand | None] | None = None
 
     def follow(self, spec: CommandSpec) -> None:
         Signature.follow(self, spec)
@@ -75,14 +79,12 @@ class BoundCommand(Signature):
 
     def stats_for(self, words: Words) -> CommandStats:
         """The statistics for a call. RAFT.ONCE counts as the write that it wraps."""
-        if self.unwrap is None:
+        if self.find_inner is None or not is_wrapped(words):
             return self.stats
-        try:
-            inner: Any = self.unwrap(words)[0]
-        except (RaftException, IndexError):
-            inner = None
-        stats: CommandStats = (inner or self).stats
-        return stats
+        inner = self.find_inner(inner_name(words))
+        if inner is None or not (inner.whole.write or inner.refusal is not None):
+            return self.stats
+        return inner.whole.stats
 
     def as_read(self, function: Callable[[Any, Any], Any]) -> BoundCommand:
         """A read that runs `function` under the name of this command."""

@@ -6,10 +6,12 @@ The gate admits that write as if it came alone. If the write may wait, so does R
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Protocol
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.data.once import NAME, WRAPPED_AT, again, not_wrappable
+from pyraft_fast._commands.data.once import again, not_wrappable
+from pyraft_fast._commands.envelope import ONCE, inner_command, inner_name
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words
@@ -30,20 +32,20 @@ def wrap_once(rows: KnownRows, whole: BoundCommand, store: Store) -> BoundComman
     offset = whole.offset
 
     def unwrap(words: Words) -> tuple[BoundCommand | None, Words]:
-        row = rows.find_at(offset, words[WRAPPED_AT])
-        if row is not None and row.name != NAME and (row.whole.write or row.refusal is not None):
-            return row.whole, words[WRAPPED_AT:]
-        name = str(words[WRAPPED_AT]).lower()
+        row = rows.find_at(offset, inner_name(words))
+        if row is not None and row.name != ONCE and (row.whole.write or row.refusal is not None):
+            return row.whole, inner_command(words)
+        name = str(inner_name(words)).lower()
         if row is None and name not in SPECS:  # ours would be a connection command
-            return None, words[WRAPPED_AT:]
+            return None, inner_command(words)
         raise not_wrappable(name)
 
     def inside(words: Words) -> BoundCommand:
-        return rows.find_at(offset, words[WRAPPED_AT]) or _like(whole, whole.function)
+        return rows.find_at(offset, inner_name(words)) or _like(whole, whole.function)
 
     def may_wait(words: Words) -> bool:
         row = inside(words)
-        return row is not row.whole and row.chosen_by(words[WRAPPED_AT:]) is not row.whole
+        return row is not row.whole and row.chosen_by(inner_command(words)) is not row.whole
 
     def begin(node: object, words: Words) -> object:
         return rows.waits.begin(waiting, words, offset)
@@ -54,29 +56,34 @@ def wrap_once(rows: KnownRows, whole: BoundCommand, store: Store) -> BoundComman
         once = node.store.databases.once
         if noop is None or once.find(once.parse(words)) is not None:
             return NotImplemented
-        answer = noop(node, words[WRAPPED_AT:])
+        answer = noop(node, inner_command(words))
         return again(answer, words, node.store.now_ms) if isinstance(answer, Wait) else answer
 
     def estimate_reply(node: object, words: Words) -> int:
         estimator = inside(words).whole.estimate_reply
-        return 0 if estimator is None else estimator(node, words[WRAPPED_AT:])
+        return 0 if estimator is None else estimator(node, inner_command(words))
 
     def add_hash(words: list[Any]) -> None:
         store.databases.once.add_hash(words)
 
     whole.estimate_reply = estimate_reply
-    whole.estimate_least = WRAPPED_AT + 1
+    whole.estimate_least = whole.least
     whole.unwrap = unwrap
+    whole.find_inner = partial(rows.find_at, offset)
     whole.prepare = add_hash
     whole.runs_program = True  # most of the writes that it carries do
     waiting = _like(whole, whole.function)
-    waiting.write, waiting.noop = True, noop_reply
+    waiting.write = True
+    waiting.noop = noop_reply
     row = _like(whole, begin)
-    row.whole, row.waits_if = whole, may_wait
+    row.whole = whole
+    row.waits_if = may_wait
     return row
 
 
 def _like(row: BoundCommand, function: Callable[..., object]) -> BoundCommand:
     other = BoundCommand(row.name, function, row.least, row.most, row.failures)
-    other.offset, other.stats, other.spec = row.offset, row.stats, row.spec
+    other.offset = row.offset
+    other.stats = row.stats
+    other.spec = row.spec
     return other

@@ -26,7 +26,8 @@ from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
-from pyraft_fast._commands.state.copies import copied, handed_out
+from pyraft_fast._commands.machine_call import copy_command
+from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.state.handler_warnings import INNER_WRITE, MACHINES_INNER_WRITE
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.words import Words
@@ -474,7 +475,7 @@ class Engine:
         Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
         With `blocks`, the calling thread is about to wait for the reply.
         """
-        is_list = type(words) is list  # the other tests are slow
+        is_list = isinstance(words, list)  # the other tests are slow
         if not is_list and (not isinstance(words, Iterable) or isinstance(words, (str, bytes))):
             future = Future(words, offset)
             future.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
@@ -521,7 +522,7 @@ class Engine:
         """`submit` in this process, even if `remote` is set."""
         future = Future(words, offset)
         try:
-            call = Call(copied([*words]), offset, future)
+            call = Call(copy_command(words), offset, future)
         except Exception as error:
             future.set(CommandError(f"the words cannot be copied: {type(error).__name__}: {error}"))
             return future

@@ -18,6 +18,7 @@ from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.connection import Fanout
 from pyraft_fast._server.clients.direct import DirectReads
 from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.monitor import show_own_call
 from pyraft_fast._server.clients.permissions import Permissions
 from pyraft_fast._server.clients.ports import Ports
 from pyraft_fast._server.clients.sentinel_events import SentinelEvents
@@ -281,6 +282,8 @@ class NodeService:
             call.finish(refusal())
         else:
             self.front.stats.commands += 1
+            if self.front.monitors:
+                show_own_call(self.front, call.words)
             self.front.calls.submit(call)
 
     def send_direct(self, call: Call) -> bool:

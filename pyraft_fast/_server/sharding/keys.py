@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import ONCE, inner_command, inner_name
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED, CommandSpec
 from pyraft_fast._commands.syntax import NO_KEYS, Keys
 from pyraft_fast._commands.words import Words
@@ -57,8 +56,8 @@ def keys_of(name: str, words: Words) -> list[object]:
     spec = SPECS[name]
     try:
         if name == ONCE:
-            inner = str(words[WRAPPED_AT]).lower()
-            return keys_of(inner, words[WRAPPED_AT:]) if inner != ONCE and has_keys(inner) else []
+            inner = str(inner_name(words)).lower()
+            return keys_of(inner, inner_command(words)) if inner != ONCE and has_keys(inner) else []
         if spec.find_keys is not None:
             return [key for key, _ in spec.find_keys(words)]
         return (spec.chosen_by(words) if spec.keys == NO_KEYS else spec).keys.of(words)

@@ -11,8 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import ONCE, inner_command, session_of
 from pyraft_fast._commands.gate import WAIT, Caller, Gate, Signature
 from pyraft_fast._commands.handlers.key_layouts import agreed_layout, is_data_handler, keys_at
 from pyraft_fast._commands.spec import SPECS, CommandSpec
@@ -192,7 +191,7 @@ class Router:
     def slot_of_call(self, command: Signature, words: Words) -> int:
         """Like `slot`, for a command that may be the program's."""
         if command.name == ONCE:
-            return self.slot_of_write(words[WRAPPED_AT:])
+            return self.slot_of_write(inner_command(words))
         route: Route | None = command.route or self.route_of(command.spec)
         return NO_SLOT if route is None else route.slot(words)
 
@@ -307,7 +306,7 @@ class Router:
             return run(node, words)
         keys = [key for key in keys_of(name, words) if self.table[slot_of(key)] == LEAVING]
         if keys and name == ONCE:  # the write that it wraps comes here too
-            touched.sessions[str(words[1])] = None
+            touched.sessions[session_of(words)] = None
         keys = [key for key in keys if not isinstance(key, (list, dict))]  # those are no keys
         if not keys or name == ONCE:
             return run(node, words)

@@ -6,8 +6,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import ONCE, inner_command, session_of
 from pyraft_fast._commands.handlers.key_layouts import (
     agreed_layout,
     is_data_handler,
@@ -50,7 +49,7 @@ def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) 
         return router.run_write(name, run, context, words) if writes else run(context, words)
 
     def once(context: Context, words: Words) -> object:
-        wrapped = words[WRAPPED_AT:]
+        wrapped = inner_command(words)
         inner_name = str(wrapped[0]).lower() if wrapped else ""
         store = router.store
         if inner_name in store.agreement.commands and store.level >= GROUPED_HANDLERS:
@@ -133,10 +132,10 @@ def _check_handler_once(router: Router, name: str, words: Words) -> None:
     """Only the group that serves a write's slot knows whether RAFT.ONCE has run it before."""
     if not isinstance(router.store.agreement.commands[name], Meaning):
         raise TryAgain(f"'{name}' can be used when all nodes run the same program")
-    slot = router.slot_of_write(words[WRAPPED_AT:])
+    slot = router.slot_of_write(inner_command(words))
     router.check(slot)
     if router.touched is not None and slot != NO_SLOT and router.table[slot] == LEAVING:
-        router.touched.sessions[str(words[1])] = None
+        router.touched.sessions[session_of(words)] = None
 
 
 def _refuse_unshared(context: Context, words: Words) -> None:

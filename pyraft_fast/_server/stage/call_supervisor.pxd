@@ -25,5 +25,6 @@ cdef class CallSupervisor:
 
     cpdef bint is_outdated(self, unsigned long long term) except -1
     cpdef run(self, calls, Py_ssize_t place, failure, is_alone)
+    cpdef name_of(self, spelling)
     cdef tuple _id_of(self, words)
     cdef _run_here(self, command, checksum, run, words, failure)

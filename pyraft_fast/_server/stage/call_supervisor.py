@@ -23,7 +23,8 @@ from typing import Any, Final, TypeVar
 from zlib import crc32
 
 from pyraft_fast._commands.state.agreement import unpinned
-from pyraft_fast._commands.state.computed import Executor, Interrupted, Result
+from pyraft_fast._commands.state.computed import Executor, Interrupted
+from pyraft_fast._commands.state.results import Result
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import call_mark
@@ -264,16 +265,21 @@ class CallSupervisor:
         finally:
             self._mark.clear()
 
+    def name_of(self, spelling: str) -> str:
+        """A command's name in lower case, without a pinned version."""
+        name = self._names.get(spelling)
+        if name is None:
+            name = unpinned(spelling.lower())
+            if len(self._names) < NAMES_MAX:
+                self._names[spelling] = name
+        return name
+
     def _id_of(self, words: list[Any]) -> tuple[str, int]:
         """The fields of a call's `CallId`. Every write comes here, and a plain tuple is cheaper.
 
         A timer counts by its key and its command, since each attempt has another time.
         """
-        name = self._names.get(words[0])
-        if name is None:
-            name = unpinned(words[0].lower())
-            if len(self._names) < NAMES_MAX:
-                self._names[words[0]] = name
+        name = self.name_of(words[0])
         if name == COMPUTED_STEP:  # the switch runs the same code as the rehearsal of a migration
             return self._id_of([f"{words[1]}.migrate"])
         if self._executor.is_timer(words):

@@ -1,18 +1,20 @@
 cimport cython
 
-from pyraft_fast._commands.data.once cimport NumberedWrite
+from pyraft_fast._commands.envelope cimport NumberedWrite
 from pyraft_fast._commands.state.computed cimport Executor
+from pyraft_fast._commands.state.results cimport Result, StoreChange
 from pyraft_fast._native._entry cimport seal
 from pyraft_fast._native._system cimport monotonic_ns
 from pyraft_fast._server.apply.applier cimport Applier
 from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, Times
 from pyraft_fast._server.stage.call_supervisor cimport CallSupervisor
 from pyraft_fast._server.stage.staged cimport Progress, Staged
+from pyraft_fast._server.writes.calls cimport BatchedCall
 
 cdef Py_ssize_t ITEM_BYTES
 
 
-@cython.locals(size=Py_ssize_t, changes=list, items=dict, deadlines=dict)
+@cython.locals(size=Py_ssize_t, changes=list, change=StoreChange)
 cdef Py_ssize_t _bytes_in(list calls) except -1
 
 
@@ -35,6 +37,7 @@ cdef class Stage:
     cdef bint _follows_in_order(self, Staged staged) except -1
     @cython.locals(sent=Staged)
     cdef bint _is_known(self, Staged staged) except -1
+    @cython.locals(call=BatchedCall)
     cdef bint _is_change_set(self, Staged staged, list commands, dict calls) except -1
     cdef bint _may_share(self, Staged staged) except -1
     cdef _join(self, Staged opened, Staged staged, dict calls)
@@ -55,7 +58,7 @@ cdef class Stage:
     cdef _finish(self, Staged staged)
     @cython.locals(
         place=Py_ssize_t, until=double, term=cython.ulonglong, times=Times, stopwatch=Stopwatch,
-        began_ns=cython.longlong, took_ns=cython.longlong
+        began_ns=cython.longlong, took_ns=cython.longlong, result=Result
     )
     cdef _run_calls(self, Staged staged, Progress progress)
     cdef _seal(self, Staged staged, header, wait_ms)

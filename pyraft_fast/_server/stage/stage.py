@@ -27,7 +27,8 @@ from itertools import count
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.data.once import NumberedWrite
+from pyraft_fast._commands.envelope import NumberedWrite
+from pyraft_fast._commands.machine_call import BATCH, machine_call
 from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, unpinned
 from pyraft_fast._commands.state.computed import (
@@ -36,6 +37,7 @@ from pyraft_fast._commands.state.computed import (
     count_parts,
     system_command,
 )
+from pyraft_fast._commands.state.results import StoreChange
 from pyraft_fast._commands.state.rules import CHANGE_SETS
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._ipc.system import System
@@ -72,7 +74,7 @@ from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._server.writes.calls import Calls
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import SURELY_NOT, RaftException
-from pyraft_fast.protocol._tracing import traced
+from pyraft_fast.protocol._tracing import checked_trace
 
 logger = get_logger(__name__)
 
@@ -90,13 +92,13 @@ MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it aga
 KEEP_NUMBER: Final = (Wait, *SURELY_NOT)  # answers after which RAFT.ONCE may run a write again
 
 
-def _bytes_in(calls: list[Any]) -> int:
+def _bytes_in(calls: list[list[StoreChange]]) -> int:
     """Roughly the memory that some calls' changes take. Their entry may hold only patches."""
     size = 0
     for changes in calls:
-        for _, items, deadlines, _ in changes:
-            size += ITEM_BYTES * (len(items) + len(deadlines))
-            for name, stored in items.items():
+        for change in changes:
+            size += ITEM_BYTES * (len(change.items) + len(change.deadlines))
+            for name, stored in change.items.items():
                 size += len(name) + (len(stored) if isinstance(stored, (bytes, str)) else 0)
     return size
 
@@ -137,7 +139,7 @@ class Stage:
         ).failure(error)
         self.soon, self._drain_soon = DeferredCall(loop, self.run), drain_soon
         self.is_busy = False
-        self.times: defaultdict[str, Times] = defaultdict(Times)  # by name, with any pinned version
+        self.times: defaultdict[str, Times] = defaultdict(Times)  # by command
         self._leads = False
         self._queue: dict[Key, Staged] = {}
         self._flight: deque[Staged] = deque()
@@ -370,8 +372,8 @@ class Stage:
         if batch.traces:
             for position, traceparent in unpackb(batch.traces).items():
                 if position in calls:  # unless this release lacks the command
-                    words = calls[position][0]
-                    words[0] = traced(words[0], traceparent)
+                    call = calls[position]
+                    call.words = machine_call(call.words, BATCH, checked_trace(traceparent))
         if staged.changes_meaning and self._flight:
             return False
         staged.is_change_set = self._is_change_set(staged, commands, calls)
@@ -381,7 +383,7 @@ class Stage:
         may_run = is_own or not self._leads or batch.code == (staged.code or 1)
         is_delegated = False
         if self._rollout.others and self._leads and calls and not staged.changes_meaning:
-            names = [words[0] for words, _ in calls.values()]
+            names = [call.words[0] for call in calls.values()]
             may_run = may_run or self._rollout.is_newer_here(names, batch.code)
             if may_run and len(batch.payload) <= PART_BYTES:  # which a header can hold
                 staged.newer_nid = self._rollout.newer_node(names, batch.code)
@@ -420,7 +422,8 @@ class Stage:
         for position, (offset, _) in enumerate(commands):
             if offset:
                 return False
-            names.add(calls[position][0][0])
+            call = calls[position]
+            names.add(call.words[0])
         for name in names:
             if unpinned(name.lower()) in store.agreement.commands:  # a handler, in another release
                 return False
@@ -545,17 +548,18 @@ class Stage:
             if staged.newer_nid and self._executor.has_met_unknown():
                 self._rollout.note_unknown(words[0])
                 return
-            data, changes, answer = result
+            answer = result.answer
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
-            times = self.times[words[0].lower()]
+            times = self.times[self._supervisor.name_of(words[0])]
             times.add(took_ns, 1)
             position = progress.positions[place]
-            progress.results[position] = len(staged.changes), data
-            progress.results_bytes += len(data)
-            if changes:
-                staged.changes.append(changes)
-            if isinstance(answer, RaftException):
+            result.changed_before = len(staged.changes)
+            progress.results[position] = result
+            progress.results_bytes += len(result.data)
+            if result.changes:
+                staged.changes.append(result.changes)
+            if result.is_error:
                 progress.errors[position] = answer
             if write is not None:
                 progress.limit(write.until_ms + 1)

@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._server.writes.calls cimport CallTally
+from pyraft_fast._server.writes.calls cimport BatchedCall, CallTally
 
 
 @cython.final
@@ -13,6 +13,7 @@ cdef class Progress:
     cdef object now_ms, since_ms, until_ms
     cdef double began
 
+    @cython.locals(call=BatchedCall)
     cdef add(self, dict calls)
     cdef limit(self, until_ms)
     cdef bytes encode(self, bint is_change_set)

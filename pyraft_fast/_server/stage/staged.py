@@ -5,19 +5,20 @@ from __future__ import annotations
 from math import inf
 from typing import Any, Final, Literal, TypeAlias
 
-from msgspec.msgpack import encode
-
 from pyraft_fast._commands.state.computed import ResultHeader
+from pyraft_fast._commands.state.results import (
+    Result,
+    StoreChange,
+    UsedNumbers,
+    pack_change_set,
+    pack_results,
+)
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
-from pyraft_fast._native._entry import ANY_SENDER, packb
+from pyraft_fast._native._entry import ANY_SENDER
 from pyraft_fast._server.writes.calls import Calls, CallTally
-from pyraft_fast.errors import check
+from pyraft_fast.errors import RaftException, check
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
-# msgpack's marks. The results are encoded already, so a change set only puts them into an array.
-PAIR: Final = b"\x92"
-ARRAY_32: Final = b"\xdd"
-NIL: Final = b"\xc0"
 EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
 
 Phase: TypeAlias = Literal[
@@ -53,9 +54,9 @@ class Progress:
         self.done = 0
         self.batch_at = 0  # the first call of the newest batch
         self.is_held = False  # a child is testing the next call
-        self.results: dict[int, Any] = {}  # by position, like `errors` and `sessions`
-        self.errors: dict[int, Any] = {}
-        self.sessions: dict[int, list[Any]] = {}  # of the calls that use up a number
+        self.results: dict[int, Result] = {}  # by position, like `errors` and `sessions`
+        self.errors: dict[int, RaftException] = {}
+        self.sessions: UsedNumbers = {}  # of the calls that use up a number
         self.results_bytes = 0
         self.term = term
         self.began = began
@@ -64,10 +65,10 @@ class Progress:
     def add(self, calls: Calls) -> None:
         """Add the calls of a batch. Only a batch that consists of calls can have one behind it."""
         self.batch_at = len(self.words)
-        for position, (words, once) in calls.items():
+        for position, call in calls.items():
             self.positions.append(self.batch_at + position)
-            self.words.append(words)
-            self.onces.append(once)
+            self.words.append(call.words)
+            self.onces.append(call.wrapped)
 
     def limit(self, until_ms: int) -> None:
         """The results hold only before this time, unless it is 0."""
@@ -76,13 +77,9 @@ class Progress:
 
     def encode(self, is_change_set: bool) -> bytes:
         """Encode the results for a `ResultHeader`."""
-        if not is_change_set:
-            return encode(self.results)
-        results = [NIL] * len(self.words)
-        for position, (_, data) in self.results.items():
-            results[position] = data
-        start = PAIR + ARRAY_32 + len(results).to_bytes(4, "big")
-        return b"".join([start, *results, packb(self.sessions)])
+        if is_change_set:
+            return pack_change_set(len(self.words), self.results, self.sessions)
+        return pack_results(self.results)
 
 
 NO_PROGRESS: Final = Progress(0, 0.0)
@@ -109,7 +106,7 @@ class Staged(CallTally):
         self.entry = EMPTY_ENTRY  # until it is sealed
         self.parts: list[bytes] = []
         self.parts_sent = 0
-        self.changes: list[Any] = []
+        self.changes: list[list[StoreChange]] = []
         self.change_bytes = 0  # roughly the memory that those take
         self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
         self.is_barrier = False  # nothing can be computed until it is applied

@@ -140,8 +140,8 @@ class Trials:
 
     def _test(self, words: list[Any]) -> bytes:
         """Run a call in the child. An exception passes too, and the node's own run will log it."""
-        _, changes, answer = self._executor.run(words, lambda name, _: CommandError(name))
-        if self._executor.is_timer(words) and not changes and not isinstance(answer, Exception):
+        result = self._executor.run(words, lambda name, _: CommandError(name))
+        if self._executor.is_timer(words) and not (result.changes or result.is_error):
             return NOT_DUE  # so the program's code has not run
         return PASSED
 

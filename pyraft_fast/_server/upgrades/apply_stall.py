@@ -19,8 +19,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._native import _entry
@@ -46,8 +45,8 @@ def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Meani
             # Outside database 0, a write has its offset before its name.
             names = [write[1] if isinstance(write[0], int) else write[0] for write in words[2]]
             keys = [key_of(0, str(name).lower()) for name in names]
-        elif str(words[0]).lower() == ONCE:
-            keys = [key_of(0, str(words[WRAPPED_AT]).lower())]
+        elif is_wrapped(words):
+            keys = [key_of(0, str(inner_name(words)).lower())]
         else:
             keys = [key_of(max(0, offset), str(words[0]).lower())]
         for key in keys:
@@ -62,7 +61,9 @@ class ApplyStall:
         self, loop: asyncio.AbstractEventLoop, state: ShardState, versions: Versions,
         on_known: Callable[[], None], find_data: Callable[[CannotApply], None],
     ) -> None:  # fmt: skip
-        self._loop, self._state, self._versions = loop, state, versions
+        self._loop = loop
+        self._state = state
+        self._versions = versions
         self._on_known = on_known  # the program has the command now
         self._find_data = find_data  # on other nodes
         self.error: CannotApply | None = None
@@ -76,14 +77,16 @@ class ApplyStall:
 
     def begin(self, error: CannotApply) -> None:
         """Start waiting at the entry that raised `error`."""
-        self.error, self._state.is_inside_entry = error, error.is_begun
+        self.error = error
+        self._state.is_inside_entry = error.is_begun
         self._since = self._loop.time()
         self._check()
 
     def end(self) -> None:
         """Stop waiting, because the log can continue or the node is stopping."""
         self.error = None
-        self.is_fetching = self._state.is_inside_entry = False
+        self.is_fetching = False
+        self._state.is_inside_entry = False
         if self._timer is not None:
             self._timer.cancel()
 

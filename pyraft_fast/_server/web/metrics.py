@@ -14,7 +14,9 @@ from prometheus_client.exposition import choose_encoder
 
 from pyraft_fast._version import VERSION
 
-GAUGE, COUNTER, HISTOGRAM = "gauge", "counter", "histogram"
+GAUGE = "gauge"
+COUNTER = "counter"
+HISTOGRAM = "histogram"
 NS: Final = 1e9
 # Upper bounds of the histogram buckets. They are powers of two, like those that nodes count in.
 ENDS_NS: Final = [1 << power for power in range(16, 34)]  # 0.07 ms to 8.6 s
@@ -107,9 +109,11 @@ def _called(info: NodeInfo) -> Iterator[tuple[str, Any]]:
 
 def _handler_seconds(info: NodeInfo) -> Samples:
     """Estimated from a sample of runs; see `_server.dispatch.command_stats`."""
+    totals_ns = {name: times.sum_ns for name, times in info.get("stage_times", {}).items()}
     for name, stats in sorted(info["command_stats"].items()):
         if stats.times.count:
-            yield (name,), stats.times.sum_ns / NS
+            totals_ns[name] = totals_ns.get(name, 0) + stats.times.sum_ns
+    return [((name,), total_ns / NS) for name, total_ns in sorted(totals_ns.items())]
 
 
 def _times(name: str) -> Callable[[NodeInfo], tuple[list[tuple[float, int]], float]]:
@@ -127,7 +131,8 @@ def _times(name: str) -> Callable[[NodeInfo], tuple[list[tuple[float, int]], flo
 
 
 def _syncs(info: NodeInfo) -> tuple[list[tuple[float, int]], float]:
-    counts, wal = info["syncs"], info["wal"]
+    counts = info["syncs"]
+    wal = info["wal"]
     buckets = [((1 << power) / 1e6, sum(counts[: power + 1])) for power in SYNC_POWERS]
     total = sum(counts)
     return [*buckets, (float("inf"), total)], wal.get("fsync_us_mean", 0) * total / 1e6
@@ -370,7 +375,8 @@ MEASURES: Final = (
 
 
 def _metric(measure: Measure, info: NodeInfo) -> Metric:
-    name, kind = measure.name, measure.kind
+    name = measure.name
+    kind = measure.kind
     metric = Metric(name.removesuffix("_total"), measure.help, kind)
     if kind == HISTOGRAM:
         buckets, total = measure.read(info)

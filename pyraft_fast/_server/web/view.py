@@ -67,12 +67,13 @@ def _machine(
     machine: Mapping[str, Any], info: Mapping[str, Any], history: SampleHistory
 ) -> dict[str, object]:
     """A machine with its timers, and with its commands that were used here, busiest first."""
-    rates, commands = history.call_rates(), []
+    rates = history.call_rates()
+    commands = []
     for name in machine["commands"]:
         stats = info["command_stats"].get(name)
         # The leader runs a write, and the others only store its result.
-        runs = [one for key, one in info["stage_times"].items() if key.partition("@")[0] == name]
-        times = max(runs, key=lambda one: one.count, default=stats and stats.times)
+        runs = info["stage_times"].get(name)
+        times = runs or (stats and stats.times)
         if stats is not None and (stats.calls or stats.failed or stats.refused or runs):
             commands.append({
                 "name": name, "rate": rates.get(name, 0), "calls": stats.calls,
@@ -108,7 +109,8 @@ def _is_down(member: Mapping[str, Any]) -> bool:
 def _warnings(info: Mapping[str, Any]) -> list[str]:
     """List the problems that need an operator's attention."""
     found = []
-    size, free = info.get("disk_bytes", 0), info.get("disk_free_bytes", 0)
+    size = info.get("disk_bytes", 0)
+    free = info.get("disk_free_bytes", 0)
     if size and free < size / 10:
         found.append("The disk is nearly full.")
     if abs(info["clock_off_ms"]) > 1000:

@@ -4,15 +4,30 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 
 INSIDE_BITS: Final = 40  # the place within an EXEC is stored above these bits of a position
 
-Calls: TypeAlias = "dict[int, tuple[list[Any], Any]]"  # words and their RAFT.ONCE, by position
+
+class BatchedCall:
+    """A call that the stage has to run. `wrapped` has it in its envelope, if it came in one."""
+
+    words: list[Any]
+    wrapped: list[Any] | None
+
+
+def _batched_call(words: list[Any], wrapped: list[Any] | None) -> BatchedCall:
+    call = BatchedCall.__new__(BatchedCall)
+    call.words = words
+    call.wrapped = wrapped
+    return call
+
+
+# The calls of a batch, by their positions among its commands.
+Calls: TypeAlias = "dict[int, BatchedCall]"
 
 
 class CallTally:
@@ -25,38 +40,46 @@ class CallTally:
         self.changes_meaning = False  # a command may change what the calls behind it do
 
     def tally(
-        self, offset: int, words: Any, codes: dict[str, int], found: Calls | None, position: int
+        self, offset: int, words: Any, codes: dict[str, int], calls: Calls | None, position: int
     ) -> None:
         """Count one command. `codes` has the writes that this program knows.
 
-        Whatever the stage has to run is added to `found`, if that is given.
+        Whatever the stage has to run is added to `calls`, if that is given.
         """
         name = words[0]
-        if not offset and name in codes:
-            self._count(codes[name], words, None, found, position)
+        code = None if offset else codes.get(name)
+        if code is not None:
+            self._count(code, words, None, calls, position)
         elif offset != SYSTEM_OFFSET:
             if offset <= 0 and "." in name:
-                once = words if name.lower() == ONCE else None
-                words = words if once is None else words[WRAPPED_AT:]
+                wrapped = None
+                if is_wrapped(words):
+                    wrapped = words
+                    words = inner_command(wrapped)
                 name = str(words[0])
                 code = codes[name] if name in codes else codes.get(unpinned(name.lower()))
                 if code is not None:
-                    self._count(code, words, once, found, position)
+                    self._count(code, words, wrapped, calls, position)
         elif name == EXEC:
             before = self.calls
             for number, write in enumerate(words[2], 1):
                 offset, write = (write[0], write[1:]) if isinstance(write[0], int) else (0, write)
-                self.tally(offset, write, codes, found, position | number << INSIDE_BITS)
+                self.tally(offset, write, codes, calls, position | number << INSIDE_BITS)
             self.has_watched_call |= self.calls > before
         elif name == AGREE or name.startswith(MIGRATE):
             self.code, self.changes_meaning = self.code or 1, True
-            if found is not None and name == COMPUTED_STEP:
-                found[position] = words, None
+            if calls is not None and name == COMPUTED_STEP:
+                calls[position] = _batched_call(words, None)
 
     def _count(
-        self, code: int, words: list[Any], once: object, found: Calls | None, position: int
+        self,
+        code: int,
+        words: list[Any],
+        wrapped: list[Any] | None,
+        calls: Calls | None,
+        position: int,
     ) -> None:
         self.code = (self.code or 1) + code
         self.calls += 1
-        if found is not None:
-            found[position] = words, once
+        if calls is not None:
+            calls[position] = _batched_call(words, wrapped)

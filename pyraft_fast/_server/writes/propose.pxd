@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._commands.machine_call cimport trace_of
 from pyraft_fast._native._entry cimport add_command
 from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.writes.batches cimport OpenBatch, SentBatch, piggybacked_read, sent_batch

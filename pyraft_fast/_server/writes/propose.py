@@ -24,8 +24,8 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
+from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import (
@@ -51,7 +51,6 @@ from pyraft_fast._server.writes.batches import (
 )
 from pyraft_fast._server.writes.flow import FlowControl
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
-from pyraft_fast.protocol._tracing import TracedName
 
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
@@ -165,11 +164,10 @@ class Proposer:
             batch.tally(offset, words, self._codes, None, 0)
             if batch.has_watched_call:
                 batch.calls += BATCH_CALLS_MAX  # it has to be the last one
-            if len(words) > WRAPPED_AT and type(words[WRAPPED_AT]) is TracedName:
-                name = words[WRAPPED_AT]
-            if type(name) is TracedName:
+            traceparent = trace_of(words)
+            if traceparent is not None:
                 batch.traces = batch.traces or {}
-                batch.traces[len(batch.commands) - 1] = name.traceparent
+                batch.traces[len(batch.commands) - 1] = traceparent
 
     def follow(self, origin: Origin) -> None:
         """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""

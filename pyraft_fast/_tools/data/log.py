@@ -9,8 +9,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TextIO
 
-from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, SYSTEM_OFFSET
 from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader
 from pyraft_fast._commands.state.watches import EXEC
@@ -71,7 +70,8 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
 
 def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
     """The entries with commands. A batch that was logged again is listed only the first time."""
-    sessions, is_known = Sessions(), past.first == 1
+    sessions = Sessions()
+    is_known = past.first == 1
     void: set[bytes] = set()  # the ids of results without effect, on which later ones may build
     recent: deque[ResultHeader] = deque(maxlen=RECENT_RESULTS_MAX)  # that took effect
     spent: deque[bytes] = deque(maxlen=RECENT_RESULTS_MAX)  # states that are surely over
@@ -135,8 +135,8 @@ def _unwrapped(offset: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
             yield from _unwrapped(write[0] if has_offset else 0, write[has_offset:])
     elif offset == SYSTEM_OFFSET and words[0] in (COMPUTED, PART):
         return  # the results of the calls to machines that follow
-    elif str(words[0]).lower() == ONCE and len(words) > WRAPPED_AT:
-        yield offset, words[WRAPPED_AT:]
+    elif is_wrapped(words):
+        yield offset, inner_command(words)
     else:
         yield offset, words
 

@@ -166,7 +166,7 @@ class Method(NamedTuple):
         forms = [parameter.form for parameter in self.parameters]
         if self.more is not None:
             forms += [self.more.form] * (len(args) - len(forms))
-        return [self.name, *(form.plain(arg) for form, arg in zip(forms, args, strict=False))]
+        return [self.name, *(form.word(arg) for form, arg in zip(forms, args, strict=False))]
 
 
 class FieldMigration(NamedTuple):

@@ -1,18 +1,21 @@
 cimport cython
 
 from pyraft_fast._commands.state.computed cimport Executor
-from pyraft_fast._native._keyspace cimport get_untracked, storable
+from pyraft_fast._commands.state.results cimport (
+    LoggedResult, Result, StoreChange, answer_result, is_small, make_delta
+)
+from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._state.in_flight cimport InFlight
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.transaction cimport StoreView, MachineTransaction
 
-cdef int ANSWER, SAME, ERROR, WAIT
-cdef Py_ssize_t CLEARED_ITEMS_MIN
+cdef Py_ssize_t CLEARED_ITEMS_MIN, LENGTH_MIN
+cdef object Wait, copied
 
-cdef object _pack_any(value)
-cdef bint _is_small(answer) except -1
-cdef object _pack_answer(answer)
-cdef object _unpack_answer(packed)
+cdef list _short_delta(Overlay overlay, StoreChange change)
+@cython.locals(patched=dict)
+cdef dict _with_patches(Overlay overlay, dict items)
+cdef list _moved_names(Overlay overlay, StoreChange change)
 
 
 cdef class MachineExecutor(Executor):
@@ -25,9 +28,13 @@ cdef class MachineExecutor(Executor):
     cdef bint _watches_unknown, _has_met_unknown
 
     cpdef tuple end(self)
-    @cython.locals(transaction=MachineTransaction, overlay=Overlay, deltas=list)
-    cpdef tuple run(self, words, failure)
-    @cython.locals(items=dict, logged=dict, moved=list)
-    cdef list _delta(self, Overlay overlay, change)
-    @cython.locals(view=StoreView, items=dict)
-    cpdef store(self, list deltas)
+    @cython.locals(result=Result)
+    cpdef Result run(self, words, failure)
+    @cython.locals(transaction=MachineTransaction, change=StoreChange, deltas=list)
+    cdef Result _compute(self, words, list changes)
+    cpdef apply(self, words, LoggedResult result)
+    @cython.locals(view=StoreView, change=StoreChange)
+    cpdef store(self, list changes)
+    cdef _store_through(self, StoreView view, StoreChange change)
+    cpdef answer(self, words, LoggedResult result, error, bint is_awaited, bint stays_packed)
+    cpdef value_of(self, LoggedResult result, error, bint is_awaited, bint stays_packed)

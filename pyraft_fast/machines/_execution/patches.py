@@ -6,16 +6,20 @@ A patch is a list of pieces. Each is new text, or `[start, end]` for a slice of 
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final, TypeAlias
+
+from pyraft_fast._commands.state.results import Stored
 
 LENGTH_MIN: Final = 512  # shorter values are logged whole
-ANCHOR_LENGTH: Final = 32  # of the text that is looked up in the old value
+ANCHOR_LENGTH: Final = 32  # this much of the new value is looked up in the old one
 PIECES_MAX: Final = 256
 
+Patch: TypeAlias = list[str | bytes | list[int]]
 
-def make_patch(old: Any, new: Any) -> list[Any]:
+
+def make_patch(old: Stored, new: Stored) -> Patch:
     """A patch that turns `old` into `new`. Both are bytes, or both are strings."""
-    pieces: list[Any] = []
+    pieces: Patch = []
     old_at = new_at = 0  # where the last shared slice ended
     skip = 0  # doubles while nothing matches, so that unrelated values cost few searches
     while new_at + skip + ANCHOR_LENGTH <= len(new) and len(pieces) < PIECES_MAX:
@@ -27,12 +31,15 @@ def make_patch(old: Any, new: Any) -> list[Any]:
             continue
         length = _shared_length(old, start, new, at)
         pieces += [new[new_at:at], [start, start + length]]
-        old_at, new_at, skip = start + length, at + length, 0
+        old_at = start + length
+        new_at = at + length
+        skip = 0
     return [*pieces, new[new_at:]]
 
 
-def _shared_length(old: Any, start: int, new: Any, at: int) -> int:
-    length, step = 0, ANCHOR_LENGTH
+def _shared_length(old: Stored, start: int, new: Stored, at: int) -> int:
+    length = 0
+    step = ANCHOR_LENGTH
     while step:
         piece = old[start + length : start + length + step]
         if len(piece) == step and new.startswith(piece, at + length):
@@ -42,7 +49,7 @@ def _shared_length(old: Any, start: int, new: Any, at: int) -> int:
     return length
 
 
-def apply_patch(old: Any, pieces: list[Any]) -> Any:
+def apply_patch(old: Stored, pieces: Patch) -> Stored:
     """The new value."""
     return old[:0].join(
         [old[piece[0] : piece[1]] if type(piece) is list else piece for piece in pieces]

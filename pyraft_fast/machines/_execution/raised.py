@@ -35,7 +35,7 @@ class Raised(msgspec.Struct, array_like=True):
     line: bytes
     message: bytes
     is_retryable: bool
-    is_wrapped: bool  # in a HandlerError
+    is_wrapped: bool  # a HandlerError has it as its cause
     is_shown: bool  # clients get the details
     details: bytes
     objects: dict[str, tuple[str, str, bytes]]  # for release 0.6: module, class and value
@@ -53,41 +53,59 @@ def pack_error(error: RaftException) -> bytes:
     """Encode the error that a caller is to get."""
     cause = error.__cause__ if type(error) is HandlerError else None
     raised = error if cause is None else cause  # a program's exception may have no truth value
-    line, message, details, objects, shown = "ERR (no text)", "(no text)", b"", {}, ""
+    line = "ERR (no text)"
+    message = "(no text)"
+    details = b""
+    shown = ""
     with contextlib.suppress(Exception, SystemExit):  # the program's class may do anything
-        line, message = error.wire(), str(error)
+        line = error.wire()
+        message = str(error)
         shown = details_of(error, pack_object)
         details = shown.removeprefix(f"{CODE} ").encode()
         if not shown:  # it is one of ours, or too large for a client
             reply = line.encode(errors="replace").decode()
             details = msgspec.json.encode(describe(reply, raised, pack_object))
+    objects = _pack_objects(raised)
+    if cause is not None:  # a write that comes again finds them here, as on the other nodes
+        vars(error)["_details"] = shown
+    sent = Raised(
+        line=_bytes(line),
+        message=_bytes(message),
+        is_retryable=isinstance(error, SURELY_NOT),
+        is_wrapped=raised is not error,
+        is_shown=bool(shown),
+        details=details,
+        objects=objects,
+    )
+    return msgspec.msgpack.encode(sent)
+
+
+def _pack_objects(raised: BaseException) -> dict[str, tuple[str, str, bytes]]:
+    """The small attributes of an exception that have the program's own types."""
+    objects = {}
     for name, value in vars(raised).items():
         kind: Any = type(value)
         with contextlib.suppress(Exception):
             data = b"" if kind.__module__ == "builtins" else _form_of(kind).keep(value)
             if 0 < len(data) <= VALUE_BYTES_MAX:
                 objects[name] = kind.__module__, kind.__qualname__, data
-    if cause is not None:  # a write that comes again finds them here, as on the other nodes
-        vars(error)["_details"] = shown
-    flags = isinstance(error, SURELY_NOT), raised is not error, bool(shown)
-    return msgspec.msgpack.encode(Raised(_bytes(line), _bytes(message), *flags, details, objects))
+    return objects
 
 
 def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
     """The error that `pack_error` got. Unless a caller here awaits it, its reply is enough."""
     sent = msgspec.msgpack.decode(data, type=Raised)
-    line, message, details = (
-        _text(sent.line),
-        _text(sent.message),
-        f"{CODE} {sent.details.decode()}",
-    )
+    line = _text(sent.line)
+    message = _text(sent.message)
+    details = f"{CODE} {sent.details.decode()}"
     error: Any = TryAgain(message) if sent.is_retryable else ReplyError(line)
     with contextlib.suppress(Exception):  # a failure on one node only would make the nodes differ
         read = read_details(ReplyError(details), unpack_object)[1] if is_awaited else None
         raised = read and _rebuild(read, sent)
         if read and sent.is_wrapped:
             error = HandlerError(message)
-            error.__cause__, error._cause_text = raised, read.text
+            error.__cause__ = raised
+            error._cause_text = read.text
         elif isinstance(raised, RaftException):
             error = raised if _reads_as(raised, line) else _with_text(raised, line, message)
     vars(error)["_details"] = details if sent.is_shown else ""
@@ -99,8 +117,8 @@ def _rebuild(details: Details, sent: Raised) -> BaseException:
     raised = _new(kinds, details.args)
     for name, (module, qualname, data) in sent.objects.items():
         with contextlib.suppress(Exception):  # this program lacks the class, or has another
-            if (found := imported_class(module, qualname)) is not None:
-                details.attributes[name] = _form_of(found).fetch(data)
+            if (kind := imported_class(module, qualname)) is not None:
+                details.attributes[name] = _form_of(kind).fetch(data)
     details.restore(raised)
     return raised
 
@@ -110,9 +128,9 @@ def _new(kinds: Iterable[type[BaseException]], args: Any) -> BaseException:
     for kind in kinds:
         built_in: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
         with contextlib.suppress(TypeError, ValueError):  # it needs what could not be sent
-            made: BaseException = built_in.__new__(kind, *args)
-            BaseException.__setattr__(made, "args", args)
-            return made
+            error: BaseException = built_in.__new__(kind, *args)
+            BaseException.__setattr__(error, "args", args)
+            return error
     return Exception(*args)
 
 
@@ -154,11 +172,12 @@ def _form_of(kind: type) -> ValueType:
 
 def _find_exception(module: str, qualname: str) -> type[BaseException] | None:
     """An exception class that this process has already. Nothing is imported."""
-    found = vars(sys.modules[module]).get(qualname) if module in sys.modules else None
-    if isinstance(found, type) and issubclass(found, BaseException):
-        return found
+    named = vars(sys.modules[module]).get(qualname) if module in sys.modules else None
+    if isinstance(named, type) and issubclass(named, BaseException):
+        return named
     known = subclasses_of(BaseException)  # also those in functions, or in a script by another name
     alike = [cls for cls in known if cls.__qualname__ == qualname and "wire" not in vars(cls)]
     same = [cls for cls in alike if cls.__module__ == module]
     scripts = [cls for cls in alike if "__main__" in (module, cls.__module__)]
-    return (same or scripts or [None])[-1]  # type: ignore[list-item]
+    candidates = same or scripts
+    return candidates[-1] if candidates else None

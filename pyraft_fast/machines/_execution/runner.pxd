@@ -1,11 +1,12 @@
 cimport cython
 
+from pyraft_fast._commands.machine_call cimport source_of, trace_of
 from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._keyspace cimport get_untracked
-from pyraft_fast.machines._values.value_type cimport ValueType
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
+from pyraft_fast.machines._values.value_type cimport ValueType
 
-cdef object TracedName, new_context, setcontext
+cdef object PROGRAM, MISSING, _get_running_loop, _set_running_loop, new_context, setcontext
 
 
 cdef class GapScreen:
@@ -26,7 +27,7 @@ cdef class CommandRun:
     cdef public list readers
     cdef public object more
     cdef ValueType form
-    cdef public object answer, local_name, remote_name
+    cdef public object answer, own_name
     cdef object _call_in_context
     cdef bint _needs_loop
     cdef public object wait
@@ -54,7 +55,7 @@ cdef class CommandRun:
 
 @cython.final
 cdef class VersionSwitch:
-    cdef object _name, _lineage, _check_count, _local_name, _catalog, _title
+    cdef object _name, _lineage, _check_count, _catalog, _title
     cdef object _active_entry, _run
     cdef Py_ssize_t _active, _newest_version, _least
     cdef Executor _executor

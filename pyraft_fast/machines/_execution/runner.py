@@ -12,13 +12,14 @@ from contextlib import suppress
 from contextvars import Context
 from decimal import setcontext
 from itertools import chain, repeat
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands import running_loop
+from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.copies import Unshared, copied
-from pyraft_fast._commands.words import arity_error
+from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
@@ -29,11 +30,14 @@ from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.protocol._tracing import TracedName, enter_trace
+from pyraft_fast.protocol._tracing import enter_trace
 
 logger = get_logger(__name__)
 
 new_context: Final = Context().copy  # an empty one, in a quarter of the constructor's time
+
+# Parses an argument, given its word and whether a Python caller has sent it.
+ArgumentReader: TypeAlias = Callable[[Any, bool], object]
 
 
 class GapScreen:
@@ -43,7 +47,7 @@ class GapScreen:
         self.forms = list(forms)
         self.more = more
 
-    def finds(self, words: Any) -> bool:
+    def finds(self, words: Words) -> bool:
         """Whether a command has such an argument."""
         count = len(self.forms)
         for at in range(1, len(words)):
@@ -52,7 +56,7 @@ class GapScreen:
                 return True
         return False
 
-    def refuse(self, name: str, words: Any, rules: MachineRules) -> None:
+    def refuse(self, name: str, words: Words, rules: MachineRules) -> None:
         """Raise TryAgain for such a command, since each node would make up another value."""
         if not self.finds(words):
             return
@@ -60,7 +64,7 @@ class GapScreen:
         if rules.refuses_gaps(arguments):
             raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
 
-    def prepare(self, complete: Callable[[Any], None], words: Any) -> None:
+    def prepare(self, complete: Callable[[Any], None], words: Words) -> None:
         """Call `complete` for the few commands that need it."""
         if self.finds(words):
             complete(words)
@@ -71,24 +75,37 @@ class CommandRun:
 
     An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
     and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer. `form` is the
-    type of the answers, or None if they are passed on as they are. A read whose name is the very
-    object `local_name` comes from this process, and its answer need not be plain data. One
-    whose name is `remote_name` comes from Python code elsewhere, and its answer may be `Encoded`.
+    type of the answers, or None if they are passed on as they are.
+
+    `own_name` is the pinned name by which callers with the same classes call it. Their reads need
+    not answer with plain data: the node's program gets objects, and others an `Encoded` value.
 
     `admit(name)` raises if a call by that name may not touch the state. Its verdict holds until the
     machine's catalog entry changes. It returns whether it changed the state for this command.
     """
 
     def __init__(
-        self, transaction: MachineTransaction, machine: Machine, name: str,
-        function: Callable[..., Any], kinds: Sequence[Any], readers: Sequence[Callable[..., Any]],
-        more: Callable[..., Any] | None, form: ValueType | None,
-        wait: Callable[[Any, NothingYet], Any], may_wait: bool, admit: Callable[[str], bool],
-    ) -> None:  # fmt: skip
+        self,
+        transaction: MachineTransaction,
+        machine: Machine,
+        name: str,
+        function: Callable[..., Any],
+        kinds: Sequence[type | None],
+        readers: Sequence[ArgumentReader],
+        more: ArgumentReader | None,
+        form: ValueType | None,
+        wait: Callable[[Words, NothingYet], object],
+        may_wait: bool,
+        admit: Callable[[str], bool],
+    ) -> None:
         self.transaction = transaction
         self.machine = machine
         self.bindings = bindings_of(machine)
-        self.fields = [one for one in self.bindings if type(one[3]) is Field]  # a read checks these
+        # A read checks only the bindings of fields.
+        self.fields = []
+        for owner, space, attribute, value in self.bindings:
+            if type(value) is Field:
+                self.fields.append((owner, space, attribute, value))
         self.name = name
         self.function = function
         self.kinds = list(kinds)
@@ -97,29 +114,32 @@ class CommandRun:
         self.form = form
         self.answer: Callable[[Any], Any] = self._reply
         self._call_in_context = self._call
-        self.local_name: str | None = None
-        self.remote_name: str | None = None
+        self.own_name: str | None = None
         self.wait = wait
         self.may_wait = may_wait
         self.admit = admit
         self.title = machine.machine_name
         self.catalog = transaction.databases.enter(MACHINES).data
-        self.admitted_entry: Any = None
-        self.admitted_name: Any = None
+        self.admitted_entry: object = None
+        self.admitted_name: str | None = None
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
         self.count = len(self.readers)
-        self.screen: GapScreen | None = None  # for writes prepared before a migration's switch
+        # Refuses writes that were prepared before a migration's switch.
+        self.screen: GapScreen | None = None
         self.is_tentative = False  # newer code runs the write again if it meets unknown fields
-        self.has_met_unknown = False  # in the last write
+        # Whether the last write has met such fields.
+        self.has_met_unknown = False
         self._needs_loop = False  # see `running_loop`
 
-    def enter(self, name: Any) -> bool:
+    def enter(self, name: str) -> bool:
         """Call `admit`, unless its last verdict still holds."""
         entry = get_untracked(self.catalog, self.title)
         if entry is not None and entry is self.admitted_entry and name == self.admitted_name:
             return False
         has_changed = self.admit(name)
-        self.admitted_entry, self.admitted_name, self.is_typed = entry, name, "@" in name
+        self.admitted_entry = entry
+        self.admitted_name = name
+        self.is_typed = "@" in name
         return has_changed
 
     def _reply(self, value: Any) -> Any:
@@ -127,7 +147,7 @@ class CommandRun:
             return value
         return self.form.reply(value, self.is_typed, self.transaction.rules.tells_true_in_unions)
 
-    def value(self, words: Any, at: int) -> Any:
+    def value(self, words: Words, at: int) -> Any:
         """Parse the argument at position `at`. Raises CommandError."""
         word = words[at]
         if at > self.count:
@@ -138,7 +158,7 @@ class CommandRun:
             return word
         return self.readers[at - 1](word, self.is_typed)
 
-    def call(self, words: Any) -> Any:
+    def call(self, words: Words) -> Any:
         """Call the method, in a context that is the same in every thread."""
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words, self.transaction.rules)
@@ -165,11 +185,12 @@ class CommandRun:
             raise waited
         return value
 
-    def _call(self, words: Any) -> Any:
+    def _call(self, words: Words) -> Any:
         """Up to three arguments are passed without building a list."""
         setcontext(self.transaction.copy_decimals())
-        if type(words[0]) is TracedName:
-            enter_trace(words[0])
+        traceparent = trace_of(words)
+        if traceparent is not None:
+            enter_trace(traceparent)
         total = len(words)
         if total == 2:
             return self.function(self.machine, self.value(words, 1))
@@ -181,7 +202,7 @@ class CommandRun:
             )
         return self.function(self.machine, *[self.value(words, at) for at in range(1, total)])
 
-    def write(self, node: Any, words: Any) -> Any:
+    def write(self, node: object, words: Words) -> Any:
         """Run the command as a write: its changes are committed if it returns."""
         transaction = self.transaction
         transaction.begin(self.name, True, self.may_wait)
@@ -214,7 +235,7 @@ class CommandRun:
                 refuse_rebound(self.bindings, self.name)
                 break
 
-    def dry_run(self, words: Any) -> Any:
+    def dry_run(self, words: Words) -> Any:
         """The answer of a write that stores nothing, or NotImplemented.
 
         Assigning an equal value counts as storing it, because the change feed reports it.
@@ -241,19 +262,20 @@ class CommandRun:
             transaction.end()
         return self.dry_run(words)
 
-    def read(self, words: Any) -> Any:
+    def read(self, words: Words) -> Any:
         """Run the command as a read. What it does to its copies has no effect."""
         transaction = self.transaction
         transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
             transaction.is_write = False
-            if words[0] is self.local_name and self.form is not None:
-                return self._hand_over(self.form, [self.call(words)])
-            value = self.call(words)
-            if words[0] is self.remote_name and self.form is not None:
+            source = source_of(words)
+            if source is not None and self.form is not None and words[0] == self.own_name:
+                if source is PROGRAM:
+                    return self._hand_over(self.form, [self.call(words)])
+                value = self.call(words)
                 return self.form.encode_reply(value) or self.answer(value)
-            return self.answer(value)
+            return self.answer(self.call(words))
         except NothingYet as nothing:
             return self.wait(words, nothing)
         except RuntimeError as error:
@@ -296,12 +318,20 @@ class VersionSwitch:
     """
 
     def __init__(
-        self, name: str, lineage: Any, executor: Executor, runs: dict[int, CommandRun],
-        leasts: dict[int, int], check_count: Callable[[int, Any], None], local_name: str,
-    ) -> None:  # fmt: skip
-        self._name, self._lineage, self._executor = name, lineage, executor
-        self._runs, self._leasts, self._check_count = runs, leasts, check_count
-        self._local_name = local_name  # see `CommandRun`
+        self,
+        name: str,
+        lineage: Any,
+        executor: Executor,
+        runs: dict[int, CommandRun],
+        leasts: dict[int, int],
+        check_count: Callable[[int, Words], None],
+    ) -> None:
+        self._name = name
+        self._lineage = lineage
+        self._executor = executor
+        self._runs = runs
+        self._leasts = leasts
+        self._check_count = check_count
         self._newest_version = max(runs)
         self._transaction: MachineTransaction = lineage.transaction
         self._catalog = self._transaction.databases.enter(MACHINES).data
@@ -311,7 +341,7 @@ class VersionSwitch:
         self._run: Any = None  # None if that version lacks the command
         self._least = 0
 
-    def find(self, words: Any) -> CommandRun:
+    def find(self, words: Words) -> CommandRun:
         """The run of the version that is in charge. Raises if this node cannot run the call."""
         entry = get_untracked(self._catalog, self._title)
         if entry is None or entry is not self._active_entry:
@@ -329,23 +359,27 @@ class VersionSwitch:
 
     def _follow_catalog(self, entry: object) -> None:
         active = self._active = self._lineage.active
-        self._run, self._least = self._runs.get(active), self._leasts.get(active, 0)
+        self._run = self._runs.get(active)
+        self._least = self._leasts.get(active, 0)
         self._active_entry = entry if self._lineage.entry.version else None
 
-    def read(self, words: Any) -> Any:
+    def read(self, words: Words) -> Any:
         """Run a read, with the guards that its caller needs."""
-        run, name = self.find(words), words[0]
+        run = self.find(words)
         if self._transaction.is_open and self._transaction.in_direct_read():
             return self._read_in_between(run, words)
-        if name is self._local_name or (type(name) is TracedName and name.name is self._local_name):
+        if source_of(words) is PROGRAM:
             return self._executor.watch_read(run, words)
         return self._executor.run_read(run, words)
 
-    def _read_in_between(self, run: CommandRun, words: Any) -> Any:
+    def _read_in_between(self, run: CommandRun, words: Words) -> Any:
         """Run a signal handler's read, and let the read that it has interrupted go on."""
         transaction = self._transaction
-        command, is_write = transaction.command, transaction.is_write
+        command = transaction.command
+        is_write = transaction.is_write
         try:
             return run.read(words)
         finally:
-            transaction.command, transaction.is_write, transaction.is_open = command, is_write, True
+            transaction.command = command
+            transaction.is_write = is_write
+            transaction.is_open = True

@@ -8,6 +8,7 @@ from copy import deepcopy
 from typing import Any
 
 from pyraft_fast._commands.state import ttl_pause
+from pyraft_fast._commands.state.results import StoreChange, store_change
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
@@ -108,13 +109,13 @@ class PausedTtlTable(StoredDict):
         if not self.transaction.is_write:
             self.store.now_ms = self.transaction.store.entry_ms
 
-    def capture(self, captured: list[Any]) -> None:
+    def capture(self, captured: list[StoreChange]) -> None:
         """Also record that this table has TTLs to pause."""
         if (
             self.deadlines
             and self.title not in self.transaction.databases.enter(ttl_pause.TABLES).data
         ):
-            captured.append((ttl_pause.TABLES, {self.title: True}, {}, ()))
+            captured.append(store_change(ttl_pause.TABLES, {self.title: True}, {}, ()))
         super().capture(captured)
 
     def put(self, store: Store) -> None:

@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._commands.state.results cimport StoreChange
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 
@@ -11,8 +12,9 @@ cdef class InFlight:
 
     @cython.locals(overlay=Overlay)
     cpdef begin(self, list batches)
-    @cython.locals(count=Py_ssize_t, batch=list, overlay=Overlay)
+    @cython.locals(count=Py_ssize_t, batch=list, change=StoreChange, overlay=Overlay)
     cdef bint _retire_applied(self, list batches) except -1
+    @cython.locals(change=StoreChange, overlay=Overlay)
     cpdef add(self, list call)
     @cython.locals(overlay=Overlay)
     cpdef tuple end(self)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
+from pyraft_fast._commands.state.results import StoreChange
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction
 
-# The captured changes of one call: the title, items, deadlines and removed names of each store.
-CallChanges: TypeAlias = list[Any]
+# The changes of one call, for each store that it has changed.
+CallChanges: TypeAlias = list[StoreChange]
 
 
 class InFlight:
@@ -45,7 +46,9 @@ class InFlight:
 
     def _retire_applied(self, batches: list[list[CallChanges]]) -> bool:
         """Retire the calls that come before these batches. Returns False if the rest differs."""
-        count, first, last = 0, None, None
+        count = 0
+        first = None
+        last = None
         for batch in batches:
             if batch:
                 if first is None:
@@ -58,22 +61,24 @@ class InFlight:
         if calls[-1] is not last or calls[len(calls) - count] is not first:
             return False
         while len(calls) > count:
-            for title, items, deadlines, _ in calls.popleft():
-                overlay = self._overlays[title]
-                overlay.retire(items, deadlines)
+            for change in calls.popleft():
+                overlay = self._overlays[change.title]
+                overlay.retire(change.items, change.deadlines)
         return True
 
     def add(self, call: CallChanges) -> None:
         """Show a call's changes to the calls that follow it."""
         if call:
             self._calls.append(call)  # first, so that `begin` notices if we are interrupted
-            for title, items, deadlines, removed in call:
-                self._transaction.overlay_of(title).add(items, deadlines, removed)
+            for change in call:
+                overlay = self._transaction.overlay_of(change.title)
+                overlay.add(change.items, change.deadlines, change.removed)
 
     def end(self) -> tuple[bool, int]:
         """Hide the changes again. See `Executor.end` for the result."""
         self._transaction.overlays = None
-        is_timed, until_ms = False, 0
+        is_timed = False
+        until_ms = 0
         for overlay in self._overlays.values():
             is_timed = is_timed or overlay.is_timed
             if overlay.until_ms:

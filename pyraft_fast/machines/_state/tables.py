@@ -11,6 +11,7 @@ from typing import Any, Final, get_args, get_origin
 import msgspec
 from msgspec.inspect import AnyType, StrType
 
+from pyraft_fast._commands.state.results import StoreChange
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
@@ -509,7 +510,7 @@ class StoredDict(StoreView):
         self._replace(name, value, keep_expiry and self.has(name))
         self.unstated.discard(name)
 
-    def capture(self, captured: list[Any]) -> None:
+    def capture(self, captured: list[StoreChange]) -> None:
         """Also warn about an assignment that has decided an expiry, once for each command."""
         StoreView.capture(self, captured)
         command = self.transaction.command

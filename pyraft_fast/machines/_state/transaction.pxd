@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._commands.state.results cimport store_change
 from pyraft_fast._native._keyspace cimport asked, get_untracked
 from pyraft_fast.machines._values.purpose cimport Purpose
 from pyraft_fast.machines._values.value_type cimport ValueType

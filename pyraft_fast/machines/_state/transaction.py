@@ -22,6 +22,7 @@ import msgspec
 
 from pyraft_fast._commands.pending import Pending
 from pyraft_fast._commands.state.computed import outdate
+from pyraft_fast._commands.state.results import StoreChange, store_change
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, NeedsServingThread, TryAgain
 from pyraft_fast.machines._state.key_order import KeyOrder
@@ -109,7 +110,7 @@ class MachineTransaction:
         self.feed: Any = None  # the change feed, once it has a reader
         self.assignments: Any = None  # to whole dicts, if the command has made any
         self.overlays: dict[str, Overlay] | None = None  # by title, while the stage runs
-        self.captured: list[Any] | None = None  # what the call that it runs has changed
+        self.captured: list[StoreChange] | None = None  # what the call that it runs has changed
         self.unknown = UnknownFields()
         self.has_unknown = False  # the running write has fetched such fields
         self.fetched: list[Any] = []  # types and values that it fetched before, and no view holds
@@ -576,7 +577,7 @@ class StoreView:
             if is_set or stored != before:
                 self.changes[name] = stored
 
-    def capture(self, captured: list[Any]) -> None:
+    def capture(self, captured: list[StoreChange]) -> None:
         """Describe the changes for `take`, in which every changed item loses its expiry."""
         changes = dict(self.changes)
         deadlines = {}
@@ -591,9 +592,11 @@ class StoreView:
                 if deadlines.get(name, 0) is None:
                     del deadlines[name]
         removed = set(self.removed) if self.removed else NO_NAMES
-        captured.append((self.title, changes, deadlines, removed))
+        captured.append(store_change(self.title, changes, deadlines, removed))
         if self.conversion is not None and changes:
-            captured.append((self.conversion.spare.number, dict.fromkeys(changes), {}, ()))
+            captured.append(
+                store_change(self.conversion.spare.number, dict.fromkeys(changes), {}, ())
+            )
 
     def take(self, store: Store) -> None:
         """Store changes that come from the log."""

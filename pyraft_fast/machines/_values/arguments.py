@@ -31,11 +31,17 @@ def reading(form: ValueType, what: str) -> Callable[..., Any]:
 
     def read(word: Any, is_typed: bool = False, notes: Purpose | None = None) -> Any:
         try:
-            return form.read(word, is_typed) if notes is None else form.parse(word, notes)
+            return _read(form, word, is_typed, notes)
         except (msgspec.DecodeError, ValueError) as error:
             raise misfit(form.title, what, word, None if form.is_simple else error) from None
 
     return read
+
+
+def _read(form: ValueType, word: Any, is_typed: bool, notes: Purpose | None) -> Any:
+    if notes is None:
+        return form.read(word, is_typed)
+    return form.parse(word, notes)
 
 
 def keeping_unknown(
@@ -74,7 +80,8 @@ class ArgumentIntake:
     """How the arguments of one parameter are accepted. `what` names it in errors."""
 
     def __init__(self, form: ValueType, what: str) -> None:
-        self._form, self._what = form, what
+        self._form = form
+        self._what = what
         self._is_checked = form.has_limits or form.traits.has_validators
         self._has_hooks = any(record.post_init for record in form.traits.records)
         self._notes = _ThreadNotes()
@@ -108,7 +115,7 @@ class ArgumentIntake:
                 unknown = UnknownFields()
                 unknown.note(None, form, form.data_in(word), value)
                 data = unknown.restore(None, form, decode(encode(data)), value)
-            return data if form.traits.takes_bytes else PREPARED + encode(data)
+            return form.word_with(data) if form.traits.takes_bytes else PREPARED + encode(data)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form.title, self._what, word, error) from None
 

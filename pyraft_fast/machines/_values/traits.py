@@ -54,6 +54,8 @@ class Traits:
             or any(one.shows_itself or one.has_extras or one.is_array for one in records)
             or any(field.name != field.stored_name for field in fields)
         )
+        self.has_secrets = any(map(_is_secret, parts))
+        self.takes_text = _takes_text(codec)
         self.takes_bytes = any(
             isinstance(part, Scalar) and part.allows(*BYTES)
             for part in getattr(codec, "members", [codec])
@@ -63,10 +65,20 @@ class Traits:
 def holds_secret(codec: Codec) -> bool:
     """Whether a type is one like pydantic's `SecretStr`, or has one outside of its records."""
     records = {part for part in codec.walk(set()) if isinstance(part, RecordCodec)}
-    return any(
-        isinstance(part, Foreign) and hasattr(part.cls, "get_secret_value")
-        for part in codec.walk({*records})
-    )
+    return any(map(_is_secret, codec.walk({*records})))
+
+
+def _is_secret(codec: Codec) -> bool:
+    return isinstance(codec, Foreign) and hasattr(codec.cls, "get_secret_value")
+
+
+def _takes_text(codec: Codec) -> bool:
+    """Whether a string may be a value of this type, and not just the JSON for one."""
+    if isinstance(codec, Foreign):
+        return True
+    if isinstance(codec, Scalar):
+        return codec.allows(kinds.StrType, kinds.LiteralType, kinds.EnumType, kinds.AnyType)
+    return any(_takes_text(member.bare) for member in getattr(codec, "members", ()))
 
 
 def _has_own_tags(codec: Codec) -> bool:

@@ -53,6 +53,8 @@ INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 # Begins a word of type bytes that holds an argument as msgpack, checked and complete; see
 # `arguments`. Words from a connection are strings, so no client can send one.
 PREPARED: Final = b"\xc1prepared\xc1"
+# Begins a word that is text, where it would otherwise be read as JSON. No JSON begins like this.
+VERBATIM: Final = "[\0text\0"
 SIMPLE: Final = frozenset({str, int, float, bool, bytes})
 
 
@@ -122,6 +124,8 @@ class ValueType:
         if self.kind is bytes:
             return word.encode("utf-8", "surrogateescape")
         if self.traits.has_parts and word[:1] in ("{", "["):
+            if word.startswith(VERBATIM):
+                return word[len(VERBATIM) :]
             is_exact = kinds.DecimalType in self.traits.kinds
             return (plain.from_exact_json if is_exact else plain.from_json)(word)
         return word
@@ -148,8 +152,23 @@ class ValueType:
             return purpose.lacks_generated  # `read` will say what is wrong
         return purpose.lacks_generated
 
+    def word(self, value: Any) -> Any:
+        """A Python caller's argument as a word. Raises TypeError like `plain`."""
+        data = self.plain(value)
+        if self.is_simple or type(data) is not str:
+            return data
+        if type(value) is str and not self.traits.takes_text:  # the caller has written the JSON
+            return data
+        return self.word_with(data)
+
+    def word_with(self, data: Any) -> Any:
+        """The word in which `data_in` finds exactly these data."""
+        if type(data) is str and self.traits.has_parts and data[:1] in ("{", "["):
+            return VERBATIM + data
+        return data
+
     def plain(self, value: Any, has_zones: bool = True) -> Any:
-        """An argument as a word. Raises TypeError for a value that would arrive changed.
+        """An argument as plain data. Raises TypeError for a value that would arrive changed.
 
         Without `has_zones`, times keep only their offsets.
         """

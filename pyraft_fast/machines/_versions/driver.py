@@ -33,11 +33,11 @@ from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.catalog import FAILED, CatalogEntry
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.conversion import Converter
 from pyraft_fast.machines._versions.forked import ENDED_EARLY, ForkedJob
-from pyraft_fast.machines._versions.lineage import NEEDS_OTHER, Job, Lineage
+from pyraft_fast.machines._versions.lineage import Job, Lineage
 from pyraft_fast.machines._versions.migration import CHUNK_BYTES, ITEMS_MAX, Migration, size_of
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import step_words
@@ -51,7 +51,6 @@ RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt t
 SWITCH_ITEMS: Final = 100
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
 REHEARSED, CONVERTED, PREPARED = 1, 2, 3  # how far a migration has come
-FAILED: Final = "its migration failed: "
 
 
 class MigrationDriver:
@@ -155,7 +154,7 @@ class MigrationDriver:
         if release is None:
             if entry.complete and self._has_older_class():
                 return self._note(complete=[])  # it may store values without the newer fields
-            if own is not None and not entry.problem.startswith(FAILED):
+            if own is not None and not entry.has_failed:
                 for field in sorted(own.recorded_generated(entry) - self._unblocked):
                     return self._unblock(own, field)
         elif not lineage.is_recorded(release):
@@ -163,7 +162,7 @@ class MigrationDriver:
         elif fields := lineage.incomplete(release):
             return self._complete(release, fields[0])
         if following is not None and self.is_shared(following):
-            if (obstacle := self._obstacle()) and not entry.problem.startswith(FAILED):
+            if (obstacle := self._obstacle()) and not entry.has_failed:
                 return None if entry.problem == obstacle else self._note(problem=obstacle)
             return self._migrate(Migration(lineage, following))
         return self._note(problem="") if entry.problem else None
@@ -172,14 +171,13 @@ class MigrationDriver:
         """The drivers of the machines that switch together with this one, or only after it."""
         for other in self._drivers():
             following = other._lineage.next
-            problem = other._lineage.entry.problem
             is_due = following is not None and other is not self and other.is_shared(following)
-            if is_due and (NEEDS_OTHER in problem) == are_later:
+            if is_due and other._lineage.entry.needs_other == are_later:
                 yield other
 
     def _obstacle(self) -> str:
         for other in self._others():
-            if not other._step and other._lineage.entry.problem.startswith(FAILED):
+            if not other._step and other._lineage.entry.has_failed:
                 return f"it waits for the migration of {other._lineage.name}, which has failed"
         return ""
 

@@ -18,6 +18,7 @@ from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.catalog import NEEDS_OTHER
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.first_defaults import FirstDefaults
 from pyraft_fast.machines._versions.release import Release
@@ -32,7 +33,6 @@ from pyraft_fast.machines._versions.schema import (
 
 Job: TypeAlias = Generator[float, None, None]  # yields the seconds that it wants to wait
 FORMER_MAX: Final = 32  # releases to which a program can go back
-NEEDS_OTHER: Final = "was not executed: it calls version"
 
 
 class OldLogs(Protocol):

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
+from pyraft_fast._commands.state.results import unpack_result
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
     MIGRATE,
@@ -249,9 +250,9 @@ class Registry(MachineVersions):
         """Apply one of the log entries of `steps`."""
         if words[0] == COMPUTED_STEP:  # in a tool, which has no stage
             self.executor.begin([])
-            data = self.executor.run(words, lambda name, error: CommandError(repr(error)))[0]
+            result = self.executor.run(words, lambda name, error: CommandError(repr(error)))
             self.executor.end()
-            self.executor.apply(words, data, None, False)
+            self.executor.apply(words, unpack_result(result.data))
             return
         self._transaction.follow_level()
         if self._transaction.rules.computes_writes:

@@ -8,10 +8,15 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, read, write
+from pyraft_fast._commands.data.once import ANSWERS, PACKED
+from pyraft_fast._commands.envelope import session_name
 from pyraft_fast._commands.state.computed import COMPUTED, ResultHeader
 from pyraft_fast._ipc.pipe import Computed
 from pyraft_fast._native._entry import ANY_SENDER, header
+from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._tools.data.timeline import system_commands
+from pyraft_fast.future import Future
+from pyraft_fast.protocol._plain import pack_plain
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.proposals import Intercepted
@@ -127,6 +132,24 @@ def test_a_write_and_its_retry_in_one_entry_count_once(cluster: Cluster) -> None
     assert change_sets(cluster)[-1] == (ANY_SENDER, 2)
     assert cluster.client().call(*words) == 1  # a node without a caller has the answer too
     assert counts(cluster) == [1, 1, 1]
+
+
+@pytest.mark.parametrize("is_change_set", [True, False])
+def test_every_node_keeps_a_python_callers_answer_as_it_was_packed(
+    cluster: Cluster, is_change_set: bool
+) -> None:
+    client = cluster.client(cluster.followers()[0])
+    session = session_name("session", keeps_types=True)
+    words = "raft.once", session, 1, client.call("raft.clock") + 9000, "tickets.take", "ann"
+    commands = [words] if is_change_set else [words, ("incr", "n")]
+    service = cluster.followers()[0].service
+    for command in commands:  # in one turn, so that they share a batch
+        service.call(Call(list(command), 0, Future(command)))
+    cluster.run(1)
+    assert bool(change_sets(cluster)) == is_change_set
+    for node in (cluster.leader(), *cluster.followers()):
+        assert node.host.store.databases.enter(ANSWERS).data[session] == PACKED + pack_plain(1)
+        assert cluster.client(node).call(*words) in (["\x01", 1], {"\x01": 1})
 
 
 def test_a_late_call_does_not_set_its_session_back(cluster: Cluster) -> None:

@@ -273,7 +273,7 @@ def test_an_error_that_resists_copying_reaches_its_caller(odd: Cluster) -> None:
 def test_an_error_may_be_longer_than_an_entry(odd: Cluster) -> None:
     stage = odd.leader().service.shard.stage
     result = stage._executor.run(["odd.shout", RECORD_BYTES_MAX // 2], stage.failure)
-    assert len(result[0]) > RECORD_BYTES_MAX
+    assert len(result.data) > RECORD_BYTES_MAX
 
 
 def test_a_write_that_reads_through_its_node_is_refused_and_not_lost(odd: Cluster) -> None:

@@ -19,6 +19,7 @@ from pydantic import AfterValidator
 from pyraft_fast import Machine, Node, read, write
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import CommandError, HandlerError
+from pyraft_fast.machines._values.value_type import VERBATIM
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import WAIT_SECONDS, free_port
 from tests.support.samples import examples
@@ -76,6 +77,18 @@ class Blog(Machine):
     @write
     def flag(self, value: bool | int | float | str | None, *, note: Any = None) -> str:
         return repr((value, note))
+
+    @write
+    def say(self, text: str | list[str]) -> str:
+        return repr(text)
+
+    @write
+    def say_checked(self, text: Annotated[str | list[str], AfterValidator(in_own_loop)]) -> str:
+        return repr(text)
+
+    @read
+    def hear(self, text: str | dict[str, int] | None) -> str:
+        return repr(text)
 
     @write
     def register(self, name: str) -> None:
@@ -268,6 +281,23 @@ def test_an_exception_brings_its_objects_and_its_traceback(places, way, name):
     assert (error.reason, error.others) == (Reason.TAKEN, {"first": [User("ann")]})
     printed = "".join(traceback.format_exception(error))
     assert "raise Conflict(Reason.TAKEN" in printed and "KeyError: 'ann'" in printed
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_text_that_looks_like_json_arrives_as_text(places, way):
+    async def test(blog):
+        for text in ("[urgent] call me", '["a"]', '{"a": 1}', VERBATIM + "x"):
+            for command in (blog.say, blog.say_checked, blog.hear):
+                assert await command(text) == repr(text)
+            assert await blog.say(text=text) == repr(text)
+        assert await blog.say(["[a]"]) == "['[a]']"
+
+    run(places, way, Blog, test)
+
+
+def test_a_caller_that_sends_only_text_writes_a_list_as_json(places):
+    for name in ("blog.say", "blog.say@1"):
+        assert places.leader.request(name, '["a"]') == "['a']"
 
 
 @pytest.mark.parametrize("way", WAYS)

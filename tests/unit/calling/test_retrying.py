@@ -97,6 +97,27 @@ def test_a_write_whose_answers_are_lost_takes_effect_once(cluster: Cluster) -> N
     assert cluster.node.retrying().sync[Counter].up() == 2
 
 
+PAYLOAD = {"image": b"\x89PNG", "size": (1, 2), "pages": {1: 2**70}, "is_new": True}
+
+
+class Jobs(Machine):
+    taken: int = 0
+
+    @write
+    def take(self) -> dict[str, Any]:
+        self.taken += 1
+        return PAYLOAD
+
+
+def test_a_repeated_write_gets_its_answer_with_the_same_types() -> None:
+    with Cluster(Jobs) as cluster:
+        jobs = cluster.node.retrying().sync[Jobs]
+        usual = jobs.take()
+        assert usual["image"] == PAYLOAD["image"]
+        lose_answers(cluster.node, 1)
+        assert repr(jobs.take()) == repr(usual)
+
+
 def test_retried_calls_can_keep_their_order(cluster: Cluster) -> None:
     lose_answers(cluster.node, 3)
     counter = cluster.node.retrying().ordered()[Counter]

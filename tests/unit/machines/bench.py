@@ -9,6 +9,7 @@ from typing import Any
 
 from pyraft_fast import Machine, RaftNode, read
 from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN, Agreement
+from pyraft_fast._commands.state.results import unpack_result
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 
@@ -58,7 +59,7 @@ class Bench:
         executor.end()
         if errors:
             raise errors[0]
-        executor.apply(["test"], result[0], None, False)
+        executor.apply(["test"], unpack_result(result.data))
         return answers[0]
 
     def directly(self, function: Callable[[Any], Any]) -> Any:
@@ -90,16 +91,16 @@ class Flight:
         self.sent: deque[tuple[list[Any], Any]] = deque()
 
     def compute(self, words: list[Any]) -> Any:
-        self.executor.begin([[result[1]] for _, result in self.sent if result[1]])
+        self.executor.begin([[result.changes] for _, result in self.sent if result.changes])
         result = self.executor.run(words, _raise)
         self.executor.end()
         self.sent.append((words, result))
-        return result[2]
+        return result.answer
 
     def apply(self, count: int) -> None:
         for _ in range(min(count, len(self.sent))):
             words, result = self.sent.popleft()
-            self.executor.apply(words, result[0], None, False)
+            self.executor.apply(words, unpack_result(result.data))
 
 
 def _raise(name: str, error: BaseException) -> None:

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast import Index, Machine, Table, write
+from pyraft_fast._commands.state.results import unpack_result
 from pyraft_fast.machines._execution.patches import apply_patch, make_patch
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench
@@ -48,11 +49,15 @@ def run(bench: Bench, calls: list[list[Any]]) -> list[Any]:
     """Compute all calls before any is stored, each behind the others in flight."""
     executor, results = bench.versions.executor, []
     for words in calls:
-        executor.begin([[changes] for _, changes, _ in results if changes])
+        executor.begin([[result.changes] for result in results if result.changes])
         results.append(executor.run(words, lambda name, error: ValueError()))
         executor.end()
-    pairs = zip(calls, results, strict=True)
-    return [executor.apply(words, one[0], "failed", False)[0] for words, one in pairs]
+    answers = []
+    for words, result in zip(calls, results, strict=True):
+        logged = unpack_result(result.data)
+        executor.apply(words, logged)
+        answers.append(executor.answer(words, logged, "failed", False, False))
+    return answers
 
 
 @pytest.mark.parametrize("seed", sample(4, range(10)))

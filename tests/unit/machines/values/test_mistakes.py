@@ -14,6 +14,7 @@ from msgspec import Struct, ValidationError
 from pydantic import BaseModel, ConfigDict, create_model
 
 from pyraft_fast import Index, Machine, Timers, write
+from pyraft_fast._commands.state.results import store_change
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.plain import encode
@@ -371,7 +372,9 @@ def test_a_stored_signaling_nan_does_not_stop_an_index() -> None:
     book = account(("price", Decimal))
     run = Bench(machine({"t": dict[str, book]}, {"by": Index("t", "price")})).migrate()
     run(lambda m: m.t.update(sound=book(1, Decimal(2))))
-    run.versions.executor.store([["m.t", {"odd": encode({"cents": 1, "price": "sNaN"})}, {}, []]])
+    run.versions.executor.store(
+        [store_change("m.t", {"odd": encode({"cents": 1, "price": "sNaN"})}, {}, ())]
+    )
     assert run(lambda m: m.by.keys(0, 5)) == ["sound"]
 
 

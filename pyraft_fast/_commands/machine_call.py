@@ -1,0 +1,76 @@
+"""A call to a machine from Python code: its words, who has made it, and in which trace.
+
+The gate, the queues and the log take any command as a list of words, so a call is such a list too.
+A Redis client's command stays a plain one, and has neither a source nor a trace. Slicing or copying
+a call also gives a plain list, so use `with_words` or `copy_command` for words that stand for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum
+from typing import Any, Final
+
+from pyraft_fast._commands.state.copies import copy_other
+from pyraft_fast._commands.words import Words
+from pyraft_fast._native._keyspace import copied
+
+
+class CallSource(Enum):
+    """Where a call has come from."""
+
+    # The node's own process, which can take the very objects that a read returns.
+    PROGRAM = "program"
+    # A client or another worker. If the call crashes this node, it may be sent to the next one.
+    REMOTE = "remote"
+    # A batch on the stage, whose answers go into the log.
+    BATCH = "batch"
+
+
+PROGRAM: Final = CallSource.PROGRAM
+REMOTE: Final = CallSource.REMOTE
+BATCH: Final = CallSource.BATCH
+
+
+class MachineCall(list):  # type: ignore[type-arg]  # Cython takes no subscript here
+    """The pinned name and the arguments, inside an `envelope` if the call may be repeated."""
+
+    source: CallSource
+    traceparent: str | None
+
+
+def machine_call(words: Iterable[Any], source: CallSource, traceparent: str | None) -> MachineCall:
+    """Make a call."""
+    call = MachineCall(words)
+    call.source = source
+    call.traceparent = traceparent
+    return call
+
+
+def source_of(command: Words) -> CallSource | None:
+    """The source of a call, or None for any other command."""
+    if type(command) is not MachineCall:
+        return None
+    call = command
+    return call.source
+
+
+def trace_of(command: Words) -> str | None:
+    """The `traceparent` of a command, if it has one."""
+    if type(command) is not MachineCall:
+        return None
+    call = command
+    return call.traceparent
+
+
+def with_words(command: Words, words: list[Any]) -> list[Any]:
+    """Other words for the same command. They keep its source and its trace."""
+    if type(command) is not MachineCall:
+        return words
+    call = command
+    return machine_call(words, call.source, call.traceparent)
+
+
+def copy_command(command: Words) -> list[Any]:
+    """A copy that shares no container with a command."""
+    return with_words(command, copied(list(command), copy_other))

@@ -1,0 +1,226 @@
+"""The result of a machine's write, and its form in the log. No other module knows that form.
+
+A result is `[kind, answer, deltas]`. Each delta is `[title, items, deadlines, removed]` for one
+store. The answer is packed once, by the node that runs the call.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any, Final, TypeAlias
+
+import msgpack  # type: ignore[import-untyped, unused-ignore]
+from msgspec.msgpack import encode
+
+from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._keyspace import storable
+from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.protocol._answers import PackedAnswer
+from pyraft_fast.protocol._plain import pack_plain, unpack_plain
+
+# The kinds of results. SAME answers without a change.
+ANSWER, SAME, ERROR, WAIT = range(4)
+# msgpack's marks. The results are encoded already, so a change set only puts them into an array.
+PAIR: Final = b"\x92"
+ARRAY_32: Final = b"\xdd"
+NIL: Final = b"\xc0"
+
+# An item as its store holds it: a string, a number or bytes. None stands for a removed one.
+Stored: TypeAlias = Any
+# The forms in the log, which other modules only pass on.
+Delta: TypeAlias = list[Any]
+ResultFields: TypeAlias = list[Any]
+# `NumberedWrite.fields` of each call that uses up a number of RAFT.ONCE, by its position.
+UsedNumbers: TypeAlias = dict[int, list[Any]]
+
+
+class StoreChange:
+    """What one call has changed in one store. `StoreView` explains the fields.
+
+    Two things keep a change short in the log: a long value may be a patch, and `is_cleared` stands
+    for the removal of all earlier items.
+    """
+
+    title: str
+    items: dict[str, Stored]
+    deadlines: dict[str, int | None]
+    removed: Collection[str]
+    is_cleared: bool
+
+
+def store_change(
+    title: str, items: dict[str, Stored], deadlines: dict[str, Any], removed: Collection[str]
+) -> StoreChange:
+    """Make a change."""
+    change = StoreChange.__new__(StoreChange)
+    change.title = title
+    change.items = items
+    change.deadlines = deadlines
+    change.removed = removed
+    change.is_cleared = False
+    return change
+
+
+# On the node that runs a call
+
+
+class Result:
+    """The bytes for the log, the changes that later calls must see, and the answer or error."""
+
+    data: bytes
+    changes: list[StoreChange]
+    answer: Any
+    is_error: bool
+    # How many earlier calls of its entry have changed something.
+    changed_before: int
+
+
+def make_delta(change: StoreChange, items: dict[str, Stored], removed: list[str] | None) -> Delta:
+    """A change for the log, with these items in place of its own. None removes all earlier ones."""
+    return [change.title, items, change.deadlines, removed]
+
+
+def answer_result(answer: object, changes: list[StoreChange], deltas: list[Delta]) -> Result:
+    """The result of a call that has returned."""
+    kind = ANSWER if changes else SAME
+    return _result([kind, _pack_answer(answer), deltas], changes, answer)
+
+
+def error_result(error: RaftException, packed_error: bytes) -> Result:
+    """The result of a call that has failed."""
+    result = _result([ERROR, packed_error, []], [], error)
+    result.is_error = True
+    return result
+
+
+def wait_result(wait: Any) -> Result:
+    """The result of a call that has returned a `Wait`."""
+    line = wait.share if type(wait.share) is tuple else None
+    packed = pack_plain([wait.keys, wait.seconds, wait.otherwise, line])
+    return _result([WAIT, packed, []], [], wait)
+
+
+def _result(fields: ResultFields, changes: list[StoreChange], answer: object) -> Result:
+    result = Result.__new__(Result)
+    result.data = _pack_any(fields)
+    result.changes = changes
+    result.answer = answer
+    result.is_error = False
+    result.changed_before = 0
+    return result
+
+
+def is_small(answer: object) -> bool:
+    """Whether an answer is None or an int of 64 bits, which logs and connections take as it is."""
+    return answer is None or (type(answer) is int and storable(answer))
+
+
+def _pack_answer(answer: object) -> object:
+    """An answer in the log's types. It has more: tuples, any keys, and numbers of any size."""
+    if is_small(answer):
+        return answer
+    if type(answer) is str and answer.isascii():
+        return _pack_any(answer)
+    return pack_plain(answer)
+
+
+def _pack_any(value: object) -> bytes:
+    """Like `packb`, without its limit on the size."""
+    try:
+        return packb(value)
+    except CommandError:
+        data: bytes = msgpack.packb(value, unicode_errors="surrogateescape")
+        return data
+
+
+def pack_results(results: dict[int, Result]) -> bytes:
+    """Encode the results of an entry that has other commands too, by their positions."""
+    pairs = {}
+    for position, result in results.items():
+        pairs[position] = result.changed_before, result.data
+    return encode(pairs)
+
+
+def pack_change_set(count: int, results: dict[int, Result], numbers: UsedNumbers) -> bytes:
+    """Encode the results of an entry of `count` calls. Those that have not run get nil."""
+    pieces = [NIL] * count
+    for position, result in results.items():
+        pieces[position] = result.data
+    start = PAIR + ARRAY_32 + count.to_bytes(4, "big")
+    return b"".join([start, *pieces, packb(numbers)])
+
+
+# On every node
+
+
+class LoggedResult:
+    """A result from the log. Its answer stays `packed` until a caller needs the value."""
+
+    is_error: bool
+    is_wait: bool
+    packed: Any
+    changes: list[StoreChange]
+    changed_before: int
+
+    def value(self) -> Any:
+        """The answer of a call that has returned."""
+        return unpack_plain(self.packed) if type(self.packed) is bytes else self.packed
+
+    def packed_answer(self) -> PackedAnswer:
+        """The same for a caller that decodes it."""
+        return PackedAnswer(self.packed if type(self.packed) is bytes else packb(self.packed))
+
+    def logged_wait(self) -> LoggedWait:
+        """What a call waits for."""
+        return LoggedWait(*unpack_plain(self.packed))
+
+
+class LoggedWait:
+    """The fields of a `Wait`. `line` is its `share`, if the program has named one."""
+
+    def __init__(
+        self, keys: Collection[object], seconds: float | None, otherwise: object, line: object
+    ) -> None:
+        self.keys = keys
+        self.seconds = seconds
+        self.otherwise = otherwise
+        self.line = line
+
+
+def read_result(fields: ResultFields) -> LoggedResult:
+    """One result of a change set."""
+    kind, packed, deltas = fields
+    result = LoggedResult.__new__(LoggedResult)
+    result.is_error = kind == ERROR
+    result.is_wait = kind == WAIT
+    result.packed = packed
+    result.changed_before = 0
+    # Each delta becomes a change in its place, which saves a list for every call.
+    result.changes = deltas
+    for at in range(len(deltas)):
+        title, items, deadlines, removed = deltas[at]
+        change = store_change(title, items, deadlines, removed or ())
+        change.is_cleared = removed is None
+        deltas[at] = change
+    return result
+
+
+def unpack_result(data: bytes) -> LoggedResult:
+    """Decode `Result.data`."""
+    return read_result(unpackb(data))
+
+
+def unpack_results(data: bytes) -> dict[int, LoggedResult]:
+    """The reverse of `pack_results`."""
+    results = {}
+    for position, (changed_before, packed) in unpackb(data).items():
+        result = unpack_result(packed)
+        result.changed_before = changed_before
+        results[position] = result
+    return results
+
+
+def unpack_change_set(data: bytes) -> tuple[list[ResultFields | None], UsedNumbers]:
+    """The reverse of `pack_change_set`. Pass each result to `read_result`, once."""
+    results, numbers = unpackb(data)
+    return results, numbers
