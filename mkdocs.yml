@@ -44,6 +44,7 @@ plugins:
 nav:
   - Start:
       - Overview: index.md
+      - contents.md
       - Tutorial: tutorial.md
       - from-pyraft.md
       - from-redis.md
@@ -59,12 +60,12 @@ nav:
       - indexes.md
       - timers.md
       - calls.md
-      - client.md
       - programs.md
       - web.md
       - background.md
       - ready.md
       - testing-programs.md
+      - debugging.md
       - changing.md
       - large-jobs.md
       - migrations.md
@@ -74,13 +75,11 @@ nav:
       - production.md
       - operations.md
       - sizing.md
-      - configuration.md
       - deployment.md
       - backup.md
       - archive.md
       - erasing.md
       - security.md
-      - users.md
       - monitoring.md
       - upgrading.md
       - troubleshooting.md
@@ -91,6 +90,7 @@ nav:
       - settings.md
       - metrics.md
       - limits.md
+      - redis-differences.md
       - edge-cases.md
       - repairs.md
       - performance.md

@@ -365,7 +365,7 @@ def test_a_restore_after_a_repair_has_the_data_that_the_cluster_chose(
 def test_the_unit_keeps_an_archive_as_a_user_from_the_manual(
     node: Node, tmp_path: Path, is_narrow: bool
 ) -> None:
-    page, pattern = "users.md", r"acl setuser operator on '>PASSWORD' (.*)"
+    page, pattern = "security.md", r"acl setuser operator on '>PASSWORD' (.*)"
     if is_narrow:
         page, pattern = "backup.md", r"the rules `(.*?)`"
     (rules,) = re.findall(pattern, (ROOT / "docs" / page).read_text())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import http.client
 import itertools
 import os
 import re
@@ -26,10 +27,10 @@ from tests.e2e.cluster import (
     with_ports,
 )
 from tests.e2e.command_line import Dev, command, web_ports
-from tests.support.manual import DOCS
+from tests.support.manual import DOCS, blocks
 
 GUIDES = [
-    "background.md", "calls.md", "client.md", "configuration.md", "from-pyraft.md", "handlers.md",
+    "background.md", "calls.md", "settings.md", "from-pyraft.md", "handlers.md",
     "machines.md", "programs.md", "ready.md", "sharding.md", "values.md", "web.md",
     "applications.md", "changing.md", "large-jobs.md", "migrations.md", "timers.md",
 ]  # fmt: skip
@@ -113,6 +114,30 @@ def test_a_guide_prints_what_it_shows(page: str, reader: Reader) -> None:
     assert any(step["session"] for step in steps), "the page shows no output"
     for step in steps:
         reader.follow(step)
+
+
+def test_a_browser_gets_changes_and_does_not_keep_the_server_running(reader: Reader) -> None:
+    shop, _, app, route, *_ = blocks("web.md", "python")
+    machine = shop.partition("node = ")[0]
+    (reader.folder / "live.py").write_text(f"from fastapi import FastAPI\n{machine}{app}{route}")
+    (flag,) = re.findall(r"Start uvicorn with `(.*?)`", (DOCS / "web.md").read_text())
+    port = free_port()
+    words = ["uvicorn", "live:app", "--port", str(port), *flag.split()]
+    environment = {**os.environ, "NODE": f"-a 127.0.0.1:{free_port()}"}
+    server = reader.stack.enter_context(subprocess.Popen(words, cwd=reader.folder, env=environment))
+    reader.stack.callback(server.kill)
+    reader.run(f"curl -X POST 127.0.0.1:{port}/likes/pen")
+
+    browser = http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_SECONDS)
+    reader.stack.callback(browser.close)
+    browser.request("GET", "/likes")
+    events = filter(bytes.strip, browser.getresponse())
+    assert next(events) == b'data: {"pen": 1}\n'
+    reader.run(f"curl -X POST 127.0.0.1:{port}/likes/ink")
+    assert next(events) == b'data: {"ink": 1}\n'
+
+    server.terminate()
+    server.wait(WAIT_SECONDS)
 
 
 def test_a_handler_is_rolled_out_and_back_as_its_page_says(tmp_path: Path) -> None:

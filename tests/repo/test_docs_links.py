@@ -69,9 +69,10 @@ def test_links_and_source_paths_exist() -> None:
     assert not {name: wrong for name, wrong in found.items() if wrong}
 
 
-def test_the_readme_links_to_every_page() -> None:
-    linked = set(LINK.findall((ROOT / "README.md").read_text()))
-    assert {str(page.relative_to(ROOT)) for page in ROOT.glob("docs/**/*.md")} - linked == set()
+def test_the_contents_link_to_every_page() -> None:
+    contents = ROOT / "docs/contents.md"
+    linked = {contents.parent / link for link in LINK.findall(contents.read_text())}
+    assert set(ROOT.glob("docs/**/*.md")) - linked == {contents}
 
 
 def test_mistakes_are_found(tmp_path: Path) -> None:

@@ -52,3 +52,10 @@ def test_the_manual_names_the_commands_that_a_handler_cannot_replace(tmp_path: P
     page = (DOCS / "edge-cases.md").read_text()
     sentence = page.partition("except for the connection commands:")[2].partition(". ")[0]
     assert re.findall(r"`(.*?)`", sentence) == rows_of(node).hidden()
+
+
+def test_the_chart_shows_figures_from_the_performance_page() -> None:
+    shown = re.findall(r">([\d,]+)</text>", (DOCS / "pictures/speed.svg").read_text())
+    measured = re.findall(r"\| ([\d,]+)", (DOCS / "performance.md").read_text())
+    assert shown
+    assert set(shown) <= set(measured)

@@ -27,7 +27,7 @@ def failover_seconds(seed: int) -> float:
 
 @pytest.mark.long
 def test_writes_resume_within_a_second_of_a_kill_and_typically_after_400_ms() -> None:
-    """The README promises both. Election timeouts are random, so this takes several seeds."""
+    """Election timeouts are random, so this takes several seeds."""
     seconds = [failover_seconds(seed) for seed in range(1, 16)]
     assert max(seconds) < 1.0
     assert round(median(seconds), 1) == 0.4

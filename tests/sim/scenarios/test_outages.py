@@ -116,7 +116,6 @@ def test_every_kind_of_command_is_answered_in_time(role: str, digests: str) -> N
 def test_a_node_that_starts_without_a_leader_refuses_data_but_can_be_inspected(
     cluster: Cluster,
 ) -> None:
-    """The times are those of docs/limits.md."""
     cluster.client().call("set", "key", "value")
     cluster.run(1)
     cluster.kill(*cluster.nodes)

@@ -218,7 +218,7 @@ def page_as_it_should_be() -> str:
     """The page, with a table of flags for each section of --help."""
     parser = argparse.ArgumentParser(add_help=False)
     raft.add_default_flags(parser)
-    lines = [PAGE.read_text().partition("\n\n## ")[0]]
+    lines = [PAGE.read_text().partition("\n\n## The node and its cluster")[0]]
     for section in parser._action_groups:
         if section._group_actions:
             lines += ["", f"## {section.title.capitalize()}", ""]

@@ -13,7 +13,7 @@ from pyraft_fast._native import _entry
 from tests import ROOT
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
 
-PAGE = ROOT / "docs" / "users.md"
+PAGE = ROOT / "docs" / "security.md"
 OPEN: list[Client] = []
 KEY = "-NOPERM No permissions to access a key"
 CHANNEL = "-NOPERM No permissions to access a channel"
