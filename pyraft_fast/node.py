@@ -118,7 +118,8 @@ class RaftNode(NodeContextManager):
             settings.machines = settings.leader_tasks = ()
         if settings.zookeeper_port:
             _add_zookeeper(settings, settings.zookeeper_port)
-        self.nid, self.addr = settings.nid, settings.addr
+        self.nid = settings.nid
+        self.addr = settings.addr
         self.ip, self.port = parse_address(settings.addr)
         self.ensemble = dict(settings.ensemble or {})
         self.overwrite_peer = settings.overwrite_peer
@@ -394,10 +395,12 @@ class RaftNode(NodeContextManager):
         """Warn of numbers as names, and of tuples, which the log turns into lists."""
         if not isinstance(words, (list, tuple)) or MISLEADING_TYPES.isdisjoint(map(type, words)):
             return
-        worker, name = self.worker_map.get(max(0, offset)), str(words[0]).lower()
+        worker = self.worker_map.get(max(0, offset))
+        name = str(words[0]).lower()
         if worker is None or name in self.machines.methods:  # a machine restores declared types
             return
-        spec, check = worker.table.resolve(name), numbers.check_of(name)
+        spec = worker.table.resolve(name)
+        check = numbers.check_of(name)
         if spec is None:
             return
         if check is not None and check.function is spec.function:

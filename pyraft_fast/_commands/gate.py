@@ -219,7 +219,8 @@ class Gate:
         The write cannot run, so memory and arguments do not matter. No refusal may pass for that
         answer: "unknown command" from this node says nothing about an attempt on another.
         """
-        was_resuming, caller.is_resuming = caller.is_resuming, True
+        was_resuming = caller.is_resuming
+        caller.is_resuming = True
         try:
             command, inner = wrapper.unwrap(words)
             verdict = self.admit(caller, command, inner)

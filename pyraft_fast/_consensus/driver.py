@@ -135,7 +135,8 @@ class Driver:
         self._mailbox = parts.mailbox
         self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
         self._turn_due = False
-        self._turn_callback, self._written_callback = self._turn, self._written
+        self._turn_callback = self._turn
+        self._written_callback = self._written
         self._followed: tuple[Membership, Membership] | None = None
         self._soft: SoftState | None = None
         self._reported: tuple[str, int, str, str, bool] | None = None
@@ -239,7 +240,8 @@ class Driver:
 
     def _release_old(self) -> None:
         """Evict entries that are a few seconds old. They can still be read from disk."""
-        log, lasts = self.raft.log, self._lasts
+        log = self.raft.log
+        lasts = self._lasts
         is_at_rest = log.last == lasts[-1]
         lasts.append(log.last)
         if log.release(min(lasts[0], self.publisher.published)):
@@ -438,7 +440,8 @@ class Driver:
     def _write(self, work: RaftWork) -> None:
         if work.snapshot is not None:
             self._reset(work.snapshot, work.state or self._hard)
-        entries, waiting = work.entries, work.send_after_sync
+        entries = work.entries
+        waiting = work.send_after_sync
         if work.state is not None:
             self._hard = work.state
         if work.state is None:
@@ -474,7 +477,8 @@ class Driver:
     def _send_durable(self) -> None:
         """Send the messages that were waiting for the disk, merging acknowledgements."""
         if self._durable:
-            durable, self._durable = self._durable, ()
+            durable = self._durable
+            self._durable = ()
             self._send_synced(durable if len(durable) == 1 else merge_acks(durable))
 
     def _send_synced(self, outgoing: Sequence[Message]) -> None:
@@ -494,7 +498,8 @@ class Driver:
     def _update_links(self) -> None:
         """Keep links to all members, and to callers that we do not know as members yet."""
         me = self._me
-        membership, certain = self.raft.membership, self.raft.committed_membership
+        membership = self.raft.membership
+        certain = self.raft.committed_membership
         self._followed = (membership, certain)
         members = (*certain.members, *membership.members)  # leaving nodes must still be notified
         targets = {m.nid: LinkTarget(m.nid, m.addr, m.incarnation) for m in members}
@@ -716,7 +721,8 @@ class Driver:
 
     def _wake_waiters(self) -> None:
         if self._waiters:
-            waiters, self._waiters = self._waiters, []
+            waiters = self._waiters
+            self._waiters = []
             for waiter in filter(lambda one: not one.done(), waiters):
                 waiter.set_result(None)
 

@@ -123,7 +123,8 @@ class Raft(RaftState):
 
     def step(self, message: Message) -> None:
         """Process a message from another node, or a SNAPSHOT from this node's driver."""
-        kind, term = message.kind, message.term
+        kind = message.kind
+        term = message.term
         if self.is_removed:
             return
         if kind is SNAPSHOT_STORED:
@@ -282,21 +283,27 @@ class Raft(RaftState):
         if entries or not self._is_saved or self._snapshot is not None:
             work.state = hard_state(self.term, self.vote, log.commit)
             work.entries = entries
-            work.snapshot, self._snapshot = self._snapshot, None
+            work.snapshot = self._snapshot
+            self._snapshot = None
             self._is_saved = True
         if self.send_now:
-            work.send_now, self.send_now = self.send_now, []
+            work.send_now = self.send_now
+            self.send_now = []
         if self.send_after_sync:
-            work.send_after_sync, self.send_after_sync = self.send_after_sync, []
+            work.send_after_sync = self.send_after_sync
+            self.send_after_sync = []
         if self.wants_snapshot:
-            work.wants_snapshot, self.wants_snapshot = self.wants_snapshot, []
+            work.wants_snapshot = self.wants_snapshot
+            self.wants_snapshot = []
         reads = self.reads
         if reads.postponed:
             reads.resume(self)
         if reads.done:
-            work.reads, reads.done = reads.done, []
+            work.reads = reads.done
+            reads.done = []
         if reads.failed:
-            work.failed_reads, reads.failed = reads.failed, []
+            work.failed_reads = reads.failed
+            reads.failed = []
         if not self._is_reported:
             self._add_changes(work)
         return work

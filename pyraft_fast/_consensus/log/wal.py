@@ -465,7 +465,8 @@ class Wal:
         with self._lock:
             self._closed = True
             self._dead = self._dead or "it is closed"
-            files, self._files = self._files, []
+            files = self._files
+            self._files = []
         for file in files:
             with contextlib.suppress(OSError):
                 self._disk.close(file.fd)
@@ -507,7 +508,8 @@ class Wal:
                     self._positions.put(index, self._sequence, offset)
             else:
                 self._positions.put(index, self._sequence, offset)
-            index, offset = index + 1, offset + padded(len(record))
+            index = index + 1
+            offset = offset + padded(len(record))
         if records:
             self._last_term = header(records[-1]).term
 
@@ -548,7 +550,8 @@ class Wal:
     def _use_newest(self) -> None:
         """Copy what every write needs to know about the last of `_files`."""
         fd, _, head = self._files[-1]
-        self.fd, self._sequence = fd, head.sequence
+        self.fd = fd
+        self._sequence = head.sequence
         self._limit = head.size_bytes - min(_RESERVE_BYTES, head.size_bytes // 8)
 
     def _rotate(
@@ -601,7 +604,8 @@ class Wal:
     def _drop_oldest(self, count: int) -> None:
         """Close the oldest `count` segments and queue them for deletion."""
         with self._lock:
-            dropped, self._files = self._files[:count], self._files[count:]
+            dropped = self._files[:count]
+            self._files = self._files[count:]
             for file in dropped:
                 self._positions.forget_below(self._positions.first_behind(file.head.sequence))
                 with contextlib.suppress(OSError):

@@ -99,7 +99,8 @@ class Applier:
         self.once = host.store.databases.once = Once(host.store, self.run_wrapped)
         self._once_stats = rows.command_stats.setdefault(ONCE, CommandStats())
         self.incarnation = 0
-        self.index = host.store.version = 0  # of the last applied entry; the store counts them, too
+        self.index = 0  # of the last applied entry; the store counts them, too
+        host.store.version = 0
         self.term = 0  # of that entry
         self.time_ms = 0  # the cluster's clock at it
         self.position = 0  # of a command in its entry

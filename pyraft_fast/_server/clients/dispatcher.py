@@ -58,7 +58,8 @@ class Dispatcher:
     def _receive(self, data: bytes) -> None:
         self.input.parser.feed(data)
         front = self._front
-        was_last, front.last_heard = front.last_heard == self.connection.id, self.connection.id
+        was_last = front.last_heard == self.connection.id
+        front.last_heard = self.connection.id
         if not was_last:
             self.handle_input(len(data))
             return
@@ -161,8 +162,10 @@ class Dispatcher:
 
     def _dispatch(self) -> None:
         client = self.connection
-        was_held, self.input.is_held = self.input.is_held, False
-        throttled_at, self._throttled_at = self._throttled_at, 0.0
+        was_held = self.input.is_held
+        self.input.is_held = False
+        throttled_at = self._throttled_at
+        self._throttled_at = 0.0
         while True:
             commands = self.input.held
             if commands:

@@ -67,14 +67,20 @@ class NodeService:
         self, host: Host, settings: Settings, callbacks: Callbacks, loop: asyncio.AbstractEventLoop,
         spawn: Spawn, system: ServingSystem = OS,
     ) -> None:  # fmt: skip
-        self.host, self.settings, self.loop, self.system = host, settings, loop, system
+        self.host = host
+        self.settings = settings
+        self.loop = loop
+        self.system = system
         commands = connection_commands.COMMANDS
         shard = self.shard = Shard(
             host, settings, callbacks, loop, spawn, commands, self, system,
             system.make_snapshot_writer,
         )  # fmt: skip
-        self.state, self.link, self.availability = shard.state, shard.link, shard.availability
-        self.saving, self._arm = shard.saving, shard.housekeeping.arm
+        self.state = shard.state
+        self.link = shard.link
+        self.availability = shard.availability
+        self.saving = shard.saving
+        self._arm = shard.housekeeping.arm
         front = self.front = Front(loop, shard.rows, shard.reader, shard.turn.settle_soon)
         self.direct = DirectReads(shard, front)
         self.readiness = Readiness(host, loop, settings, shard)
@@ -93,7 +99,9 @@ class NodeService:
         front.permissions = Permissions(front, self.startup_access, shard.applier, stranger)
         self.grouping = GroupReplica(self)
         store = host.store
-        users, channels, changes = store.databases.users, store.channels, store.changes
+        users = store.databases.users
+        channels = store.channels
+        changes = store.changes
         users.propose = self.grouping.share
         users.catch_up = shard.reader.catch_up
         channels.broadcaster = Fanout(front, shard.applier)
@@ -113,7 +121,8 @@ class NodeService:
 
     def start(self, listener: socket.socket, others: Sequence[socket.socket] = ()) -> None:
         """Start consensus. Clients are served once the data are loaded."""
-        self._listener, self._others = listener, others
+        self._listener = listener
+        self._others = others
         self.loop.set_exception_handler(self._unhandled)
         for name in self.shard.rows.hidden():
             self.host.log_warn(
@@ -226,7 +235,8 @@ class NodeService:
         No write of this node takes effect after the entry that removes it. If that entry has not
         arrived, the writes that were sent may have come before it.
         """
-        shard, out = self.shard, "this node was removed from the cluster"
+        shard = self.shard
+        out = "this node was removed from the cluster"
         shard.turn.apply_remaining()
         is_applied = shard.applier.incarnation in shard.applier.members.removed
         self._is_removed = not self._is_removed
@@ -298,7 +308,8 @@ class NodeService:
         """Propose a system command."""
         call = Call(words, SYSTEM_OFFSET, Future(words))
         row = BoundCommand(words[0], fail, 1, UNLIMITED, {})
-        row.write, row.offset = True, SYSTEM_OFFSET
+        row.write = True
+        row.offset = SYSTEM_OFFSET
         row.refusal = self.front.gate.unavailable()
         self.front.calls.resume(call, row)
         return call.future

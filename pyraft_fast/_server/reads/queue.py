@@ -73,7 +73,8 @@ class ReadQueue:
         self, loop: asyncio.AbstractEventLoop, dirty: list[Origin], default: str,
         arm: Callable[[], None], system: System = OS,
     ) -> None:  # fmt: skip
-        self._loop, self._time = loop, loop.time
+        self._loop = loop
+        self._time = loop.time
         self.sink: ReadSink  # it needs the applier, which is built from this queue
         self._dirty = dirty
         self._arm = arm  # schedules `sweep`
@@ -165,7 +166,8 @@ class ReadQueue:
 
     def take_turn(self) -> bool:
         """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
-        is_free, self._turn_scheduled = not self._turn_scheduled, True
+        is_free = not self._turn_scheduled
+        self._turn_scheduled = True
         return is_free
 
     def end_turn(self) -> None:
@@ -189,7 +191,8 @@ class ReadQueue:
         """Record whether a leader is known, and start the rounds that waited for one."""
         self.serving = serving
         if serving:
-            held, self._held = self._held, []
+            held = self._held
+            self._held = []
             for group in held:
                 self._ask(group)
             self.end_turn()
@@ -202,7 +205,8 @@ class ReadQueue:
 
     def ask_again(self) -> None:
         """Repeat every round under way: leader or link changed. Old answers are ignored."""
-        asked, self._asked = self._asked, {}
+        asked = self._asked
+        self._asked = {}
         for group in asked.values():
             self._ask(group)
 

@@ -73,15 +73,25 @@ class Turn:
         self.has_waiters = False  # consensus knows that clients wait for what others write
         self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
         self._taken: Queue[Any] = Queue()
-        self._state, self._dirty, self._applier = shard.state, shard.dirty, shard.applier
-        self._store, self._lock = store, shard.read_queue.lock
-        self._roles, self._availability = shard.roles, shard.availability
+        self._state = shard.state
+        self._dirty = shard.dirty
+        self._applier = shard.applier
+        self._store = store
+        self._lock = shard.read_queue.lock
+        self._roles = shard.roles
+        self._availability = shard.availability
         self._loader = shard.loader
         self._apply_failed = shard.apply_failed
-        self._guard, self._track, self._stall = shard.guard, shard.guard.track, shard.stall
-        self._stage, self._expiry, self._saving = shard.stage, shard.expiry, shard.saving
-        self._changes, self._channels = store.changes, store.channels
-        self._outcomes, self._rows = shard.outcomes, shard.rows
+        self._guard = shard.guard
+        self._track = shard.guard.track
+        self._stall = shard.stall
+        self._stage = shard.stage
+        self._expiry = shard.expiry
+        self._saving = shard.saving
+        self._changes = store.changes
+        self._channels = store.channels
+        self._outcomes = shard.outcomes
+        self._rows = shard.rows
 
     def forget(self) -> None:
         """Drop the records that were taken, because their ring is about to be closed."""
@@ -102,7 +112,8 @@ class Turn:
         if shown is None or shown[0] != self._applier.index:
             return None
         index, clock_ms, packed = shown
-        is_sole_voter, horizon_ms = packed >= SOLE_VOTER, packed % SOLE_VOTER // HORIZON_UNIT
+        is_sole_voter = packed >= SOLE_VOTER
+        horizon_ms = packed % SOLE_VOTER // HORIZON_UNIT
         if horizon_ms and not self._is_unchanged_until(index, clock_ms + horizon_ms):
             return None
         return clock_ms, packed % HORIZON_UNIT, is_sole_voter
@@ -129,7 +140,8 @@ class Turn:
         """Take and apply records for at most a time slice, then answer."""
         if not self._may_apply():
             return  # `drain` is called again after the load or apply stall
-        index, consensus = self._applier.index, self._state.consensus
+        index = self._applier.index
+        consensus = self._state.consensus
         has_entries = consensus is not None and not self._confirm_reads(consensus)
         if has_entries or self._track.needs_guard:
             with self._lock:  # the program's threads see no entry before it is checked
@@ -206,7 +218,9 @@ class Turn:
 
     def _drain_some(self, consensus: Consensus, until: float) -> bool:
         """Apply one portion of the ring. Returns False if nothing more can be applied."""
-        applier, stall, taken = self._applier, self._stall, self._take(consensus)
+        applier = self._applier
+        stall = self._stall
+        taken = self._take(consensus)
         while taken.size and not self._state.is_loading:
             if self._rows.waits.waiters:
                 self._apply_watched(taken.at(0), self._rows.waits)
@@ -215,10 +229,12 @@ class Turn:
             taken.popleft()
             applier.give_way()
             if stall.after_entry is not None:
-                after_entry, stall.after_entry = stall.after_entry, None
+                after_entry = stall.after_entry
+                stall.after_entry = None
                 after_entry()
             if applier.snapshot_wanted is not None:
-                (path, index, _), applier.snapshot_wanted = applier.snapshot_wanted, None
+                (path, index, _) = applier.snapshot_wanted
+                applier.snapshot_wanted = None
                 if index > applier.index:
                     self._loader.load(path, consensus)
                 elif consensus is self._state.consensus:  # it offers no other until it hears this
@@ -246,7 +262,8 @@ class Turn:
 
     def _pass_over(self, record: bytes | memoryview) -> None:
         """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
-        head, error = header(record), self._stall.error
+        head = header(record)
+        error = self._stall.error
         starts_over = head.kind == _entry.KIND_SNAPSHOT and not head.term  # it names no file
         if error and starts_over and head.index == self._applier.index:
             self._applier.index += error.is_applied

@@ -132,12 +132,16 @@ class Stage:
         self._reader = reader
         self._rollout = rollout
         self._proposer: Proposer = reader.proposer
-        self._state, self._supervisor, self._monotonic = state, supervisor, system.monotonic
-        self._may_compute, self._log_time_ms = availability.may_compute, clocks.now_ms
+        self._state = state
+        self._supervisor = supervisor
+        self._monotonic = system.monotonic
+        self._may_compute = availability.may_compute
+        self._log_time_ms = clocks.now_ms
         self.failure: Callable[[str, BaseException], Any] = lambda name, error: BoundCommand(
             name, str, 1, UNLIMITED, failures
         ).failure(error)
-        self.soon, self._drain_soon = DeferredCall(loop, self.run), drain_soon
+        self.soon = DeferredCall(loop, self.run)
+        self._drain_soon = drain_soon
         self.is_busy = False
         self.times: defaultdict[str, Times] = defaultdict(Times)  # by command
         self._leads = False
@@ -299,7 +303,8 @@ class Stage:
             if self._may_compute() and not (self._is_resting or is_outdated):
                 self._outgoing = []
                 self._run()
-                entries, self._outgoing = self._outgoing, None
+                entries = self._outgoing
+                self._outgoing = None
                 self._pass_on(entries)
         except Exception as error:  # the program's own exceptions are results
             logger.error("computing a batch failed", exc_info=error)
@@ -307,7 +312,8 @@ class Stage:
 
     def _run(self) -> None:
         self._retire()
-        flight, until = self._flight, self._monotonic() + SLICE_SECONDS
+        flight = self._flight
+        until = self._monotonic() + SLICE_SECONDS
         if self._last_phase() == COMPUTING:
             self._compute(flight[-1])
         elif self._last_phase() == IN_PARTS:
@@ -363,7 +369,8 @@ class Stage:
 
     def _start(self, staged: Staged) -> bool:
         """Put a batch in flight. Returns False if it has to wait for those before it."""
-        batch, codes = staged.batch, self._executor.codes
+        batch = staged.batch
+        codes = self._executor.codes
         commands = decode_record(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, batch.count, batch.payload))
         calls: Calls = {}
         staged.clear_tally()
@@ -472,7 +479,8 @@ class Stage:
     def _compute(self, staged: Staged) -> None:
         """Run a batch's calls for a time slice. After the last, propose it with their results."""
         progress = staged.progress
-        store, reader = self._host.store, self._reader
+        store = self._host.store
+        reader = self._reader
         now_ms = reader.read_queue.clock_ms
         goes_on = progress.done > progress.batch_at or progress.is_held
         early_ms = 0 if goes_on else staged.early_ms
@@ -482,7 +490,9 @@ class Stage:
         earlier = [sent.changes for sent in self._flight if sent is not staged]
         counted = len(staged.changes)
         with self._host.data_lock:
-            before_ms, store.now_ms, reader.reading = store.now_ms, now_ms, True
+            before_ms = store.now_ms
+            store.now_ms = now_ms
+            reader.reading = True
             self._supervisor.begin(goes_on)
             self._executor.begin([*earlier, staged.changes])
             if staged.newer_nid:
@@ -492,7 +502,8 @@ class Stage:
             finally:
                 is_timed, until_ms = self._executor.end()
                 self._supervisor.end()
-                store.now_ms, reader.reading = before_ms, False
+                store.now_ms = before_ms
+                reader.reading = False
         staged.change_bytes += _bytes_in(staged.changes[counted:])
         if staged.newer_nid and self._executor.has_met_unknown():
             self._submit(self.handoff.delegate(staged, self._new_id()))
@@ -526,13 +537,15 @@ class Stage:
         self._seal(staged, header, progress.now_ms - self._log_time_ms() if is_early else 0)
 
     def _run_calls(self, staged: Staged, progress: Progress) -> None:
-        stopwatch, until = self._reader.stopwatch, self._monotonic() + BATCH_SLICE_SECONDS
+        stopwatch = self._reader.stopwatch
+        until = self._monotonic() + BATCH_SLICE_SECONDS
         term = self._supervisor.term()
         is_alone = partial(self._is_alone, staged, progress)
         while progress.done < len(progress.words):
             place = progress.done
             progress.done += 1
-            words, once = progress.words[place], progress.onces[place]
+            words = progress.words[place]
+            once = progress.onces[place]
             write = None if once is None else self._first_attempt(staged, once)
             if once is not None and write is None:
                 continue
@@ -540,7 +553,8 @@ class Stage:
                 continue
             began_ns = monotonic_ns()
             result = self._supervisor.run(progress.words, place, self.failure, is_alone)
-            was_held, progress.is_held = progress.is_held, result is None
+            was_held = progress.is_held
+            progress.is_held = result is None
             if result is None:
                 progress.done = place
                 self._rest(staged, TRIAL_POLL_SECONDS)
@@ -588,7 +602,8 @@ class Stage:
 
     def _rest(self, staged: Staged, seconds: float) -> None:
         """Let the node do its other work before the stage goes on."""
-        staged.is_barrier = self._is_resting = True  # later batches must see the extended leases
+        staged.is_barrier = True  # later batches must see the extended leases
+        self._is_resting = True
         self._loop.call_later(seconds, self._end_rest)
 
     def _end_rest(self) -> None:

@@ -60,7 +60,9 @@ class Progress:
         self.results_bytes = 0
         self.term = term
         self.began = began
-        self.now_ms = self.since_ms = self.until_ms = 0  # see `ResultHeader`
+        self.now_ms = 0  # see `ResultHeader`
+        self.since_ms = 0
+        self.until_ms = 0
 
     def add(self, calls: Calls) -> None:
         """Add the calls of a batch. Only a batch that consists of calls can have one behind it."""
@@ -165,7 +167,9 @@ class Staged(CallTally):
 
     def entry_with(self, header: ResultHeader) -> Computed:
         """The log entry. It is named after its first batch, unless it has several senders."""
-        key, count, pieces = self.key, 1, [header.encode()]
+        key = self.key
+        count = 1
+        pieces = [header.encode()]
         for batch in self.batches:
             count += batch.count
             pieces.append(batch.payload)

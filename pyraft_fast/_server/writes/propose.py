@@ -123,7 +123,8 @@ class Proposer:
 
     def use_stage(self, send: SendToStage, codes: dict[str, int]) -> None:
         """Send batches with any of these writes through `Stage.send`."""
-        self._stage, self._codes = send, codes
+        self._stage = send
+        self._codes = codes
 
     # Adding commands
 
@@ -142,7 +143,8 @@ class Proposer:
     def _open_for_writes(self) -> OpenBatch:
         batch = self.open
         if self.is_out_of_memory and self._marked_serial != self.serial:
-            self._marked_serial, nobody = self.serial, Origin()
+            self._marked_serial = self.serial
+            nobody = Origin()
             self._grown_to(batch, add_command(batch.commands, [MEMORY_IS_FULL], SYSTEM_OFFSET))
             self._enter(nobody, batch, 1)
             batch.ops.append(nobody)
@@ -241,7 +243,8 @@ class Proposer:
     def _add_writes(self, commands: list[tuple[BoundCommand, list[str]]]) -> None:
         """Encode all writes among `commands` into the open batch, or none of them."""
         batch = self._open_for_writes()
-        count, nbytes = len(batch.commands), batch.nbytes
+        count = len(batch.commands)
+        nbytes = batch.nbytes
         try:
             for row, words in commands:
                 if row.write:
@@ -253,7 +256,8 @@ class Proposer:
 
     def write_ahead(self, words: Words, offset: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
-        batch, origin = OpenBatch(self._time()), Origin()
+        batch = OpenBatch(self._time())
+        origin = Origin()
         batch.nbytes = batch.commands.add(words, offset)
         if self._codes:
             self._note_calls(batch, offset, words)
@@ -331,7 +335,8 @@ class Proposer:
     def take_turn(self) -> bool:
         """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
         self.reclaim()
-        is_free, self._turn_scheduled = not self._turn_scheduled, True
+        is_free = not self._turn_scheduled
+        self._turn_scheduled = True
         return is_free
 
     def end_turn(self) -> None:
@@ -406,7 +411,8 @@ class Proposer:
         self.open = OpenBatch(0.0) if self._spare is None else self._spare
         self._spare = None
         self.serial += 1
-        self._seen = self._still = 0
+        self._seen = 0
+        self._still = 0
         return batch
 
     def _send_unsent(self) -> None:
@@ -420,12 +426,14 @@ class Proposer:
         return batch
 
     def _send(self, batch: OpenBatch) -> None:
-        count, deadline = len(batch.commands), batch.born + ANSWER_SECONDS
+        count = len(batch.commands)
+        deadline = batch.born + ANSWER_SECONDS
         payload = batch.commands.take()
         sent = sent_batch(self._next_number, deadline, count, payload, batch.ops)
         self._keep(sent)
         if batch.code:
-            sent.code, self._staged_number = batch.code, sent.number
+            sent.code = batch.code
+            self._staged_number = sent.number
         if batch.traces:
             sent.traces = packb(batch.traces)
         batch.reset()
@@ -569,7 +577,8 @@ class Proposer:
         if batch.number != number:
             check(False, "batches apply in order", batch.number, number)
         self.flow.note_applied(batch.number)
-        self._has_progressed, self._has_timed_out = True, False
+        self._has_progressed = True
+        self._has_timed_out = False
         if self._unsent.size or self.flow.is_full or self.open.ops:
             self.flow.widen(batch.nbytes)
             self._schedule()
@@ -605,7 +614,8 @@ class Proposer:
         """Start numbering from 1 for a new consensus process."""
         check(not self._sent, "a new session begins with nothing sent", self._sent.size)
         self.start = start
-        self._sink, self._shortcut = sink, shortcut
+        self._sink = sink
+        self._shortcut = shortcut
         self._next_number = 1
         self.flow.stop_timing()
         self._resent_after = -1
@@ -621,7 +631,8 @@ class Proposer:
         self.start = 0
         self.serving = False
         self._shortcut = None
-        sent, self._sent = self._sent, Queue()
+        sent = self._sent
+        self._sent = Queue()
         self.flow.sent_bytes = 0
         self._staged_number = 0
         self._returned_number = 0
@@ -642,7 +653,8 @@ class Proposer:
 
         A later batch can be due first if it inherited a deadline (`_counts_from`).
         """
-        has_progressed, self._has_progressed = self._has_progressed, False
+        has_progressed = self._has_progressed
+        self._has_progressed = False
         if self.is_delegated:
             return
         if has_progressed:
@@ -650,7 +662,8 @@ class Proposer:
         now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS
         is_open_late = bool(self.open.ops) and self.open.born <= oldest
-        unsent, sent = self._unsent.size, self._sent.size
+        unsent = self._unsent.size
+        sent = self._sent.size
         if not is_open_late:
             unsent = up_to_last(batch.born <= oldest for batch in self._unsent)
             if not unsent:
@@ -690,7 +703,8 @@ class Proposer:
         )
         for batch in islice(self._sent, count):
             if batch.ops:
-                ops, batch.ops = batch.ops, None
+                ops = batch.ops
+                batch.ops = None
                 self._has_timed_out = True
                 self._refuse(ops, error)
 

@@ -20,7 +20,8 @@ Patch: TypeAlias = list[str | bytes | list[int]]
 def make_patch(old: Stored, new: Stored) -> Patch:
     """A patch that turns `old` into `new`. Both are bytes, or both are strings."""
     pieces: Patch = []
-    old_at = new_at = 0  # where the last shared slice ended
+    old_at = 0  # where the last shared slice ended
+    new_at = 0
     skip = 0  # doubles while nothing matches, so that unrelated values cost few searches
     while new_at + skip + ANCHOR_LENGTH <= len(new) and len(pieces) < PIECES_MAX:
         at = new_at + skip
@@ -43,7 +44,8 @@ def _shared_length(old: Stored, start: int, new: Stored, at: int) -> int:
     while step:
         piece = old[start + length : start + length + step]
         if len(piece) == step and new.startswith(piece, at + length):
-            length, step = length + step, 2 * step
+            length = length + step
+            step = 2 * step
         else:
             step //= 4
     return length
