@@ -1,4 +1,4 @@
-"""Locks for programs on other machines; with_lock.py is one.
+"""Locks for programs on other hosts; with_lock.py is one.
 
 python3 locks.py -i 1 -a 127.0.0.1:5010
 """

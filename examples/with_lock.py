@@ -1,4 +1,4 @@
-"""Runs a command while no other machine does, as flock does on one. Needs the nodes of locks.py.
+"""Runs a command while no other host does, as flock does on one. Needs the nodes of locks.py.
 
 python3 with_lock.py 127.0.0.1:5010,127.0.0.1:5020 backup rsync -a data/ backup/
 

@@ -32,7 +32,7 @@ try it out:
   dev [program.py]    run a cluster of three in this terminal
   status [ADDRESS]    show the members, the leader, groups and machines
   state MACHINE       show the state of a typed machine
-  bench               measure nodes beside redis-server on this machine
+  bench               measure nodes beside redis-server on this host
 
 move data:
   backup              write all data of a running cluster to a file, or --follow its log

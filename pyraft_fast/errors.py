@@ -296,7 +296,7 @@ class NoAuth(RaftException):
 
 
 class Denied(RaftException):
-    """Protected mode refuses clients on other machines."""
+    """Protected mode refuses clients on other hosts."""
 
     code = "DENIED"
 

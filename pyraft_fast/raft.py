@@ -257,8 +257,8 @@ def parse_default_args(
     is_guessed = isinstance(args.addr, GuessedAddress) and not checked.bind
     if is_guessed and is_loopback(checked.bind_host):
         get_logger(__name__).warning(
-            "found no outward-facing address, so the node listens on %s, for this machine alone; "
-            "to let other machines reach it, give an address with -a IP:PORT",
+            "found no outward-facing address, so the node listens on %s, for this host alone; "
+            "to let other hosts reach it, give an address with -a IP:PORT",
             args.addr,
         )
     _warn_of_neighbours(checked)

@@ -1,5 +1,5 @@
 # Three nodes on one machine, to develop against: docker compose up --build
-# Clients of this machine use 127.0.0.1:5010, 5020 and 5030.
+# Clients of this host use 127.0.0.1:5010, 5020 and 5030.
 x-node: &node
   build: ../..  # no `image`: services that build the same tag at once can collide
   restart: unless-stopped

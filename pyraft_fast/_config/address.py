@@ -24,7 +24,7 @@ ASK_ADDRESS: Final = 0x8915  # SIOCGIFADDR of Linux
 PORT_TRIES_MAX: Final = 100
 BINDS_MAX: Final = 16  # as in Redis
 ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # valid for binding, but not as an address
-OPTIONAL: Final = "-"  # before an address to bind that this machine may not have
+OPTIONAL: Final = "-"  # before an address to bind that this host may not have
 REDIS_PORT: Final = 6379
 # A password may contain commas, spaces and even an @, so it ends at the last @ before the next URL.
 CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!://).)*@", re.DOTALL)
@@ -54,7 +54,7 @@ def address_of(where: object) -> str:
 def parse_address(text: str, default_host: str | None = None) -> Address:
     """Parse `host:port` or `[v6]:port`.
 
-    A bare `:port` means `default_host`, or this machine. Raises ConfigError for anything else.
+    A bare `:port` means `default_host`, or this host. Raises ConfigError for anything else.
     """
     if not isinstance(text, str):
         raise ConfigError(f"address {text!r} must be a str: HOST:PORT")
@@ -185,10 +185,10 @@ def _reserve_port(host: str, port: int) -> int:
 
 
 def own_host() -> str:
-    """Guess the IP address at which other machines reach this one.
+    """Guess the IP address at which other hosts reach this one.
 
     Normally the host name resolves to it. If that gives a loopback address (127.0.1.1 on Debian) or
-    one that now belongs to another machine, we use the address of the outward interface. The last
+    one that now belongs to another host, we use the address of the outward interface. The last
     resorts are the resolved address and then the name itself.
     """
     name = socket.gethostname()
@@ -202,7 +202,7 @@ def own_host() -> str:
 
 
 def _is_local(host: str) -> bool:
-    """Whether this IPv4 address belongs to this machine."""
+    """Whether this IPv4 address belongs to this host."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.bind((host, 0))

@@ -369,7 +369,7 @@ class Settings:
     fsync: str = _setting(
         "--fsync MODE",
         "when the log is synced: always, everysec or never; the last two may lose "
-        "acknowledged writes when machines lose power",
+        "acknowledged writes when hosts lose power",
         _sync_mode,
         "appendfsync",
         lambda mode: "no" if mode == "never" else mode,
@@ -623,7 +623,7 @@ class Settings:
     )
     http: str | None = _setting(
         "--http HOST:PORT",
-        "serve a status page, metrics and probes; :PORT listens on this machine only",
+        "serve a status page, metrics and probes; :PORT listens on this host only",
         _own_address,
         "http",
     )
@@ -646,7 +646,7 @@ class Settings:
 
     protected: bool = _setting(
         "--protected",
-        "refuse clients from other machines until a password is set",
+        "refuse clients from other hosts until a password is set",
         _yes_no,
         "protected-mode",
         _word,
@@ -919,14 +919,14 @@ SETTINGS: Final[dict[str, Setting]] = {
         "-i",
         "ID",
         "the node's id (default: that of the data in its folder, or else the address); "
-        "HOSTNAME names a new node after its machine",
+        "HOSTNAME names a new node after its host",
         check_nid,
     ),
     "addr": Setting(
         "-a",
         "IP:PORT",
         "address at which clients and nodes reach this node; port + 1 is for nodes. :PORT "
-        "uses the machine's outward-facing address",
+        "uses the host's outward-facing address",
         read_address,
     ),
     **{field.name: field.metadata["setting"] for field in fields(Settings) if field.metadata},

@@ -73,7 +73,7 @@ class ClusterClock:
 
     @property
     def shift_ms(self) -> int:
-        """How far this machine's wall clock is ahead of the cluster time."""
+        """How far this host's wall clock is ahead of the cluster time."""
         self.now()
         return self._system.wall_ms() - self._now_ms
 

@@ -41,7 +41,7 @@ def check_term(raft: RaftState, index: int, term: int) -> None:
         f"entry {index} of term {here} is committed here, but the log of node {raft.leader}, which "
         f"leads term {raft.term}, has one of term {term} in its place: a majority has lost what it "
         "had acknowledged. That happens when files of a node are put back from an older copy or a "
-        "virtual machine is reset, and with --fsync everysec and never when machines lose power. "
+        "virtual machine is reset, and with --fsync everysec and never when hosts lose power. "
         "This node must not go on with data that the cluster no longer has. To give it the "
         "cluster's data, move all its files out of its folder and start it with -e; to keep its "
         "data instead, stop all nodes and make a new cluster of it with `pyraft-fast recover`"

@@ -46,7 +46,7 @@ class Raft(RaftState):
     last, stable, read), progress, ticks, clock_ms, hard, is_leader and accepts.
 
     The driver sets `steady_ms` before it passes in inputs and before `take()`. That clock must
-    never go backwards and must keep running while the machine sleeps. Only leases use it.
+    never go backwards and must keep running while the host sleeps. Only leases use it.
     It sets a node's `peer_settings` before it passes in any message from that run of the node.
     """
 

@@ -102,7 +102,7 @@ def test_a_node_with_only_a_port_keeps_its_id_when_its_address_changes(
     assert not caplog.text
     monkeypatch.setattr(address, "own_host", lambda: "127.0.1.1")
     parse("-a", ":5010")
-    assert "for this machine alone" in caplog.text
+    assert "for this host alone" in caplog.text
     caplog.clear()
     parse("-a", "127.0.1.1:5010")
     assert not caplog.text

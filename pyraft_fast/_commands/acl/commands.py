@@ -145,7 +145,7 @@ class AclAdmin:
         return self.users.denials.show(integer(words[2]) if len(words) > 2 else LOG_SHOWN)
 
     def load(self, words: Words) -> object:
-        """Under `--groups`, the other nodes on this machine have the same file."""
+        """Under `--groups`, the other nodes on this host have the same file."""
         self.read_file()
         siblings = siblings_of(self._node)
         return Status("OK") if siblings is None else siblings.load_users()

@@ -32,7 +32,7 @@ are:
   and versions_needed; see `_server.upgrades.versions`.
 - machines: dicts with the name, version and items of each typed machine.
 - timers: dicts with the counts of each field of timers; see `MachineVersions.timer_counts`.
-- clock_off_ms: how far this machine's clock is ahead of the cluster's.
+- clock_off_ms: how far this host's clock is ahead of the cluster's.
 - wal: a dict of plain values, shown as wal_<name>.
 - command_stats: call statistics by command. other_stats covers calls that reached no handler; see
   `_server.dispatch.command_stats`.

@@ -61,7 +61,7 @@ HELP: Final = (
     "observer never does)",
     "RAFT NODE DEMOTE <nid>: take a member's vote",
     "RAFT NODE PROMOTE <nid>: give it a vote",
-    "RAFT NODE REMOVE <nid> [ALL]: remove a member; with ALL, from every group on this machine",
+    "RAFT NODE REMOVE <nid> [ALL]: remove a member; with ALL, from every group on this host",
     "RAFT SNAPSHOT: write a snapshot here",
     "RAFT TRANSFER [nid]: hand leadership over",
     "RAFT SHUTDOWN: stop this node, if the other ready nodes form a majority",

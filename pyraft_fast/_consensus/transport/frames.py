@@ -1,6 +1,6 @@
 """The types of frames between nodes, and the layouts of their headers.
 
-`_wire` does the framing itself. Headers come from another machine, so a receiver passes each one
+`_wire` does the framing itself. Headers come from another host, so a receiver passes each one
 through `_serialization.convert`. A field that a later release adds needs a default.
 """
 

@@ -57,7 +57,7 @@ class Clocks:
         self._versions = versions
         self._on_settled = on_settled
         self.is_settled = False
-        self.shift_ms: int | None = None  # of this machine, as consensus last said
+        self.shift_ms: int | None = None  # of this host, as consensus last said
         self.voters = 1
         self.is_replaying = False  # the shift in this node's data may be an old one
         self._leads = False
@@ -172,7 +172,7 @@ class Clocks:
 
     def _warn_about_skew(self) -> None:
         """Wait a moment first, since a shift of the cluster's time may be under way."""
-        off = {"this machine": self.off_ms}
+        off = {"this host": self.off_ms}
         if self._leads:
             in_force = self._host.store.shift_ms
             off.update((f"node {nid}", at - in_force) for nid, at in self._others().items())
@@ -190,6 +190,6 @@ class Clocks:
 
     @property
     def off_ms(self) -> int:
-        """How far this machine's clock is ahead of the cluster's time."""
+        """How far this host's clock is ahead of the cluster's time."""
         ahead = 0 if self.shift_ms is None else self.shift_ms - self._host.store.shift_ms
         return ahead if ahead < UNSET_MS else 0

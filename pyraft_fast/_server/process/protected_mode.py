@@ -20,13 +20,13 @@ def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
         return warnings
     if lets_in and _lets_anyone_in(settings) and not settings.protected:
         warnings.append(
-            f"other machines can reach port {settings.port}, and it needs no password, so anyone "
-            "can read and change all data. Set one with --requirepass, or keep other machines out "
+            f"other hosts can reach port {settings.port}, and it needs no password, so anyone "
+            "can read and change all data. Set one with --requirepass, or keep other hosts out "
             "with --protected"
         )
     if not (settings.has_peer_auth or _is_private(settings.bind_host)):
         warnings.append(
-            f"other machines can reach port {settings.port + 1}, so anyone can act as a node of "
+            f"other hosts can reach port {settings.port + 1}, so anyone can act as a node of "
             "this cluster: give all nodes the same --cluster-secret-file"
         )
     return warnings

@@ -128,12 +128,12 @@ def _doubts_about_address(settings: Settings) -> list[str]:
         listening = f", and --bind {host} to listen everywhere" if host in ANYWHERE else ""
         return [
             f"other nodes are told to reach this one at {settings.addr}, which to them means their "
-            f"own machine; give an address of this machine with -a{listening}"
+            f"own host; give an address of this host with -a{listening}"
         ]
     if not is_loopback(settings.bind_host) and is_loopback(resolve_host(settings.bind_host)):
         return [
             f"{settings.bind_host} resolves to a loopback address (see /etc/hosts), so nobody "
-            "else can reach this node; give an address of this machine with -a, or add "
+            "else can reach this node; give an address of this host with -a, or add "
             "--bind 0.0.0.0 to listen everywhere"
         ]
     if is_loopback(settings.bind_host) and host[0].isdigit() and not is_loopback(host):
@@ -193,7 +193,7 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
 
 
 def _is_here(host: str) -> bool:
-    """Whether this machine has the address."""
+    """Whether this host has the address."""
     try:
         family, kind, protocol, _, where = _place(host, 0)
         with socket.socket(family, kind, protocol) as probe:
@@ -228,7 +228,7 @@ def listen(
         if error.errno == errno.EADDRINUSE:
             hint = f"is in use; stop the program that holds it or choose another port with {flag}"
         elif error.errno == errno.EADDRNOTAVAIL:
-            hint = f"cannot be bound: {host} is not an address of this machine; see --bind"
+            hint = f"cannot be bound: {host} is not an address of this host; see --bind"
         else:
             hint = f"cannot be bound: {error.strerror}"
         raise StartError(f"port {port} ({purpose}) on {host} {hint}") from None

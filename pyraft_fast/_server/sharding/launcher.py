@@ -67,7 +67,7 @@ def _check(argv: Sequence[str], args: argparse.Namespace) -> None:
     if found and found[0] != 0:
         raise StartError(
             f"{folder_of(args.folder, found[0])} has data but group 0 has none, and a new group 0 "
-            "would serve the same slots. If other machines still serve group 0, keep the folder: "
+            "would serve the same slots. If other hosts still serve group 0, keep the folder: "
             "start with --group 0 in place of --groups until this node is ready, then as usual. To "
             "start over without the data, move all group folders away"
         )

@@ -121,7 +121,7 @@ class Links:
         return sorted(dict.fromkeys(known), key=lambda address: failed.get(address, 0.0))
 
     def _recovered_sibling(self, group: int) -> str | None:
-        """After `recover`: this machine's node of a group.
+        """After `recover`: this host's node of a group.
 
         The directory still lists the old members. If a majority of them runs, it answers to the
         same token, and clients would be sent to both clusters.

@@ -63,7 +63,7 @@ class GroupRequest:
     async def do_write(self, words: bytes, offset: int) -> None:
         await self._replica.write(unpackb(words), offset)
 
-    # For the other groups on this machine
+    # For the other groups on this host
 
     async def do_readiness(self) -> str:
         return self._replica.why_not_ready()

@@ -1,4 +1,4 @@
-"""The other nodes that `--groups` runs on this machine. People stop and remove them together.
+"""The other nodes that `--groups` runs on this host. People stop and remove them together.
 
 Only groups that have slots count for readiness and for RAFT SHUTDOWN. A group that is refused,
 removed or still forming must not take the others out of service.
@@ -36,7 +36,7 @@ def shifted(address: str, step: int) -> str:
 
 
 class Siblings:
-    """The other groups' nodes on this machine. Loop thread only, except for `why_not_ready`."""
+    """The other groups' nodes on this host. Loop thread only, except for `why_not_ready`."""
 
     def __init__(self, replica: Replica, links: Links, number: int) -> None:
         self._replica, self._links, self._topology = replica, links, replica.router.topology
@@ -67,21 +67,21 @@ class Siblings:
             await asyncio.sleep(POLL_SECONDS)
 
     def why_not_ready(self) -> str:
-        """Why this machine is not ready although this node may be, or ""."""
+        """Why this host is not ready although this node may be, or ""."""
         for group in self._with_slots():
             if obstacle := self._obstacles[group]:
-                return f"this machine's node of group {group} is not ready: {obstacle}"
+                return f"this host's node of group {group} is not ready: {obstacle}"
         host, port = parse_address(self._replica.settings.addr)
         for group in {claim.owner for claim in self._topology.claims} - {*self.addresses}:
             report = self._topology.reports.get(group) or Report([])
             here = str(Address(host, port + (group - self._number) * PORT_STEP))
             down = [member.address for member in report.members if member.id in report.down]
             if group != self._number and here in down:
-                return f"group {group} has a node on this machine, but --groups leaves it out"
+                return f"group {group} has a node on this host, but --groups leaves it out"
         return ""
 
     def check_stop(self) -> Future:
-        """The future has None, or the reason why another group needs this machine."""
+        """The future has None, or the reason why another group needs this host."""
 
         async def check(group: int) -> None:
             try:
@@ -91,7 +91,7 @@ class Siblings:
             except RaftException as error:
                 objection = f"{error}; SHUTDOWN stops it anyway"
             if objection:
-                raise TryAgain(f"group {group} runs on this machine too, and {objection}")
+                raise TryAgain(f"group {group} runs on this host too, and {objection}")
 
         async def check_all() -> None:
             for call in [self._replica.spawn(check(group)) for group in self._with_slots()]:
@@ -114,14 +114,14 @@ class Siblings:
             if missed := ", ".join(filter(None, [await call for call in calls])):
                 raise Uncertain(
                     f"this node has read the file, but the old users may still be valid at "
-                    f"{missed}; send ACL LOAD again when all groups on this machine are running"
+                    f"{missed}; send ACL LOAD again when all groups on this host are running"
                 )
             return Status("OK")
 
         return self._replica.spawn(load_all())
 
     def groups_with(self, nid: str) -> list[int]:
-        """The other groups on this machine that have a member with this id."""
+        """The other groups on this host that have a member with this id."""
         state = self._replica.router.state
         groups = {} if state is None else state.directory.groups
         return [
@@ -138,7 +138,7 @@ class Siblings:
         async def remove() -> bool:
             groups, is_ours = self.groups_with(nid), replica.has_member(nid)
             if not (groups or is_ours):
-                raise CommandError(f"no group on this machine has a node {nid!r:.100}")
+                raise CommandError(f"no group on this host has a node {nid!r:.100}")
             for done, group in enumerate([*groups, *[replica.router.joined.number] * is_ours]):
                 try:
                     if group in groups:

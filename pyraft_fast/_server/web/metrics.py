@@ -200,7 +200,7 @@ MEASURES: Final = (
     ),
     Measure(
         "pyraft_clock_offset_seconds", GAUGE,
-        "How far this machine's clock is ahead of the cluster's.", _read("clock_off_ms", 0.001),
+        "How far this host's clock is ahead of the cluster's.", _read("clock_off_ms", 0.001),
     ),
     Measure(
         "pyraft_differing_nodes", GAUGE, "Nodes whose data differ from the majority's.",

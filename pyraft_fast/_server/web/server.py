@@ -4,7 +4,7 @@ It asks the serving loop for figures at most ten times a second, which costs tha
 a millisecond. While the loop is busy, the last figures are shown with their age. Requests are
 limited in size, number and time, and only GET is served.
 
-If other machines can reach the port, the page and the metrics need a user who may call `INFO`.
+If other hosts can reach the port, the page and the metrics need a user who may call `INFO`.
 Probes are open to everybody and answer with a single line. The state of a machine is stored data,
 so it needs a user who may read it, wherever the request comes from.
 """
@@ -105,7 +105,7 @@ class Web:
     def __init__(self, node: WebHost, listener: socket.socket) -> None:
         self._node = node
         self._listener = listener
-        self.is_private = is_loopback(str(listener.getsockname()[0]))  # to this machine
+        self.is_private = is_loopback(str(listener.getsockname()[0]))  # to this host
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._run, name="pyraft-http", daemon=True)
         self._connections: OrderedDict[RequestHandler, None] = OrderedDict()
@@ -220,7 +220,7 @@ class Web:
     async def _check_reader(self, request: web.Request, words: list[str]) -> None:
         """Refuse a request unless its user may run the command.
 
-        A user without a password counts only on this machine, and only if clients need no TLS.
+        A user without a password counts only on this host, and only if clients need no TLS.
         Otherwise this port could reveal what a firewall or a certificate protects on the other.
         """
         has_tls, given = (await self._needed())["tls_port"], _login_of(request)

@@ -114,7 +114,7 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
     if size and free < size / 10:
         found.append("The disk is nearly full.")
     if abs(info["clock_off_ms"]) > 1000:
-        found.append(f"This machine's clock is off by {info['clock_off_ms'] / 1000:.1f} s.")
+        found.append(f"This host's clock is off by {info['clock_off_ms'] / 1000:.1f} s.")
     if not info["last_save_ok"]:
         found.append("The last snapshot could not be written; the log says why.")
     if info["digests_differing"]:

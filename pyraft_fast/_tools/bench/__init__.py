@@ -1,4 +1,4 @@
-"""`pyraft-fast bench`: measure our nodes beside other servers on this machine.
+"""`pyraft-fast bench`: measure our nodes beside other servers on this host.
 
 Servers are started as programs, loaded over their own protocols, and observed through the kernel
 and INFO. No node internals are imported, so no figure depends on them.

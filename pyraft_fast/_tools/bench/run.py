@@ -136,7 +136,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = tool_parser(
         "bench",
         "Compare pyraft-fast with Valkey or Redis, and with other installed servers.\n"
-        "Keep the machine otherwise idle, and compare only figures from the same run.",
+        "Keep the host otherwise idle, and compare only figures from the same run.",
         textwrap.fill(f"suites: {', '.join(SUITES)}", 78),
     )
     length = parser.add_mutually_exclusive_group().add_argument

@@ -61,7 +61,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 def _parser() -> FlagParser:
     parser = tool_parser(
         "dev",
-        "Run a cluster on this machine, in one terminal, for trying things out.",
+        "Run a cluster on this host, in one terminal, for trying things out.",
         EPILOG,
         usage="%(prog)s [--nodes N] [--port PORT] [--dir FOLDER] [PROGRAM [ARGUMENT ...]]",
     )

@@ -210,7 +210,7 @@ class Archiver:
             self._say(f"warning: {failed('clean up', self._folder, error)}")
 
     def _objection(self, backup: BackupFile) -> str:
-        """Why a snapshot cannot replace the files before it. This machine's clock may be wrong."""
+        """Why a snapshot cannot replace the files before it. This host's clock may be wrong."""
         if damage := self._inspector.damage(backup):
             return damage
         is_recent = self._clock_ms - read_meta(backup.path).time_ms < 1000 * self._keep_seconds

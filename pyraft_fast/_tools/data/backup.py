@@ -220,7 +220,7 @@ def _parser() -> argparse.ArgumentParser:
         "--keep", metavar="PERIOD", help=f"how far back the archive reaches (default: {KEEP})"
     )
     parser.add_argument(
-        "--http", metavar="HOST:PORT", help="serve the archive's metrics; :PORT is for this machine"
+        "--http", metavar="HOST:PORT", help="serve the archive's metrics; :PORT is for this host"
     )
     add_client_flags(parser)
     return parser

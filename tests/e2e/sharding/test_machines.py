@@ -88,7 +88,7 @@ def test_a_machine_stays_while_another_group_needs_it_and_leaves_all_groups(mach
     try:
         eventually(lambda: not third.is_ready())
         eventually(lambda: "fail" in ask(second, "CLUSTER", "NODES"))
-        with pytest.raises(redis.RedisError, match="group 1 runs on this machine too"):
+        with pytest.raises(redis.RedisError, match="group 1 runs on this host too"):
             ask(second, "RAFT", "SHUTDOWN")
     finally:
         os.kill(pid, signal.SIGKILL)

@@ -26,7 +26,7 @@ def test_clients_are_served_at_every_bound_address(tmp_path: Path) -> None:
 
 
 def test_an_address_that_is_not_optional_must_exist(tmp_path: Path) -> None:
-    refusal = pytest.raises(StartError, match=f"{ABSENT} is not an address of this machine")
+    refusal = pytest.raises(StartError, match=f"{ABSENT} is not an address of this host")
     with refusal, running(tmp_path, bind=f"127.0.0.1 {ABSENT}"):
         pass
 

@@ -44,7 +44,7 @@ def test_a_name_of_both_families_is_listened_on_where_clients_ask_first(
         ("127.0.0.1", "db2", ""),  # the name could resolve to anything
         ("192.168.2.7", "192.168.2.8", ""),
         ("localhost", "localhost", ""),
-        ("127.0.0.1", "192.168.2.8", "means their own machine"),
+        ("127.0.0.1", "192.168.2.8", "means their own host"),
         ("0.0.0.0", "192.168.2.8", "--bind 0.0.0.0 to listen everywhere"),
         ("box", "db2", "box resolves to a loopback address"),
         ("db1", "db2", ""),
