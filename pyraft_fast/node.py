@@ -176,19 +176,19 @@ class RaftNode(NodeContextManager):
     def get_peers(self) -> dict[str, Peer]:
         """The other members by id. The information may be up to a second old."""
         info = self.engine.cluster_info()
-        found: dict[str, Peer] = {}
+        peers: dict[str, Peer] = {}
         for member in info.get("members", []):
             nid = str(member["nid"])
             if nid == self.nid:
                 continue
-            found[nid] = Peer(
+            peers[nid] = Peer(
                 nid,
                 str(member["addr"]),
                 state="l" if nid == info.get("leader_nid") else "f",
                 term=int(info.get("term", 0)),
                 index=int(member.get("match", 0)),
             )
-        return found
+        return peers
 
     def get_pending_time(self) -> float | None:
         """Seconds since the leader last heard from its slowest member, or None on other nodes.

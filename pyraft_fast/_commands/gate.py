@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeAlias
 
 from pyraft_fast._commands.envelope import is_probe, replace_inner
 from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec, Source
@@ -30,6 +30,8 @@ from pyraft_fast.errors import (
     failure_of_handler,
 )
 
+# None if a command may run now, WAIT, or the error that refuses it.
+Verdict: TypeAlias = Any
 WAIT: Final = object()  # the verdict "ask again later"
 LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one, clients move on
 
@@ -44,7 +46,7 @@ class Signature:
         self.most = most
         self.write = False
         self.read = False
-        self.needs_data = False  # although it is neither, like SUBSCRIBE
+        self.needs_data = False  # SUBSCRIBE needs the data without being a read or a write
         self.before_auth = False
         self.runs_program = False  # a script, a handler or a machine, which may take any time
         self.is_internal = False  # only the program may call it
@@ -54,7 +56,8 @@ class Signature:
         self.unwrap: Callable[[Words], tuple[Signature | None, Words]] | None = None
         # Checks the arguments of a write before the log, and completes them in place. It may raise.
         self.prepare: Callable[[list[Any]], None] | None = None
-        self.prepare_if: Callable[[Words], Any] | None = None  # which calls need that, if not all
+        # Selects the calls that need `prepare`. Without it, all do.
+        self.prepare_if: Callable[[Words], Any] | None = None
         self.route: Route | None = None  # with several groups, the quick test of its slot
 
     def follow(self, spec: CommandSpec) -> None:
@@ -81,17 +84,17 @@ class Caller:
     """The properties of a sender that the gate checks. The defaults describe the program itself."""
 
     def __init__(self, wait_seconds: float = 0.0, is_nested: bool = False) -> None:
-        self.wait_seconds = wait_seconds  # for data that are loading
+        self.wait_seconds = wait_seconds  # how long a command waits for the data to load
         self.is_nested = is_nested  # a script or handler, whose own command is already running
         self.is_client = False
         # A client of an additional worker, which calls from its own thread.
         self.is_worker_client = False
         self.is_authenticated = True
         self.is_restricted = False  # then `denial` is asked
-        self.is_queueing = False  # between MULTI and EXEC
+        self.is_queueing = False  # the caller is between MULTI and EXEC
         self.is_resuming = False  # its command was admitted before, and has waited for a key
         self.reads_locally = False  # its read level needs no other node
-        self.deadline = 0.0  # of its current wait; the caller resets it for each new request
+        self.deadline = 0.0  # when the current wait ends; the caller resets this for each request
         self.waits_since = 0.0
 
     def malformed(self, command: Signature | None, words: Words) -> RaftException:
@@ -116,7 +119,7 @@ class Startup(Protocol):
 class RoutingRules(Protocol):
     """The rules of a cluster with several groups; see `_server.sharding.router`."""
 
-    def admit(self, caller: Caller, command: Signature, words: Words) -> Any: ...
+    def admit(self, caller: Caller, command: Signature, words: Words) -> Verdict: ...
     def unknown(self, words: Words) -> RaftException | None: ...
 
 
@@ -138,9 +141,9 @@ class Gate:
         self.loading = False  # the data are incomplete
         self.is_full = False  # `maxmemory` is reached
         self.paused_until = 0.0  # by CLIENT PAUSE
-        self.pauses_all = False  # and not only writes
+        self.pauses_all = False  # CLIENT PAUSE holds reads as well as writes
 
-    def admit(self, caller: Caller, command: Signature | None, words: Any) -> Any:
+    def admit(self, caller: Caller, command: Signature | None, words: Any) -> Verdict:
         """Return None if the command may run now, WAIT, or the error that refuses it.
 
         `command` is None for an unknown name. A refused command has had no effect.
@@ -197,7 +200,7 @@ class Gate:
             return _prepare(command, words)
         return None
 
-    def _admit_wrapped(self, caller: Caller, wrapper: Any, words: Any) -> Any:
+    def _admit_wrapped(self, caller: Caller, wrapper: Any, words: Any) -> Verdict:
         """Judge RAFT.ONCE by the write inside it."""
         if is_probe(words) and not caller.is_nested:
             return self._admit_probe(caller, wrapper, words)
@@ -213,7 +216,7 @@ class Gate:
             replace_inner(words, inner)
         return None
 
-    def _admit_probe(self, caller: Caller, wrapper: Any, words: Any) -> Any:
+    def _admit_probe(self, caller: Caller, wrapper: Any, words: Any) -> Verdict:
         """With the deadline 0, RAFT.ONCE only asks for the answer to an earlier attempt.
 
         The write cannot run, so memory and arguments do not matter. No refusal may pass for that
@@ -259,7 +262,7 @@ class Gate:
 
     def _check_startup(
         self, startup: Startup, caller: Caller, command: Signature | None, words: Words
-    ) -> Any:
+    ) -> Verdict:
         is_read = command is not None and command.read
         needs_cluster = command is None or command.write or (is_read and not caller.reads_locally)
         if not needs_cluster and startup.allows(words, is_read):
@@ -270,7 +273,7 @@ class Gate:
         is_deferred = caller.is_queueing or (command is not None and command.name == "multi")
         return None if is_deferred and verdict is not WAIT else verdict
 
-    def wait(self, caller: Caller, error: RaftException, seconds: float) -> Any:
+    def wait(self, caller: Caller, error: RaftException, seconds: float) -> Verdict:
         """Return WAIT until the caller has waited for `seconds`, and then `error`."""
         now = self.clock()
         if not caller.deadline:
@@ -294,7 +297,7 @@ def _prepare(command: Any, words: Any) -> RaftException | None:
         command.prepare(words)
     except RaftException as error:
         return error
-    except BaseException as error:  # of the program's validator or default factory; SystemExit too
+    except BaseException as error:  # a validator or a default factory may raise even SystemExit
         return failure_of_handler(command.name, error)
     return None
 

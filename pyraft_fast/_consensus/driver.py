@@ -75,8 +75,8 @@ from pyraft_fast.errors import ProtocolError, StorageError, check
 
 TICK_SECONDS: Final = TICK_MS / 1000
 TAIL_ENTRIES: Final = 1000  # entries kept although a snapshot covers them
-SNAPSHOT_AGAIN_SECONDS: Final = 2.0  # after a transfer that failed
-SLOW_TICKS: Final = 100  # between rounds of housekeeping
+SNAPSHOT_AGAIN_SECONDS: Final = 2.0  # the pause after a failed transfer
+SLOW_TICKS: Final = 100  # the interval of housekeeping
 AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
 _MESSAGE: Final = FrameType.MESSAGE
 
@@ -129,7 +129,8 @@ class Driver:
         )  # fmt: skip
         self.snapshot_fetcher = SnapshotFetcher(self)
         self.log_export = LogExport(self.raft.log, self._loop.time)
-        self.callers: dict[str, Caller] = {}  # of each peer's newest link, even a closed one
+        # Who opened each peer's newest link, even if that link has closed.
+        self.callers: dict[str, Caller] = {}
         self._silence = SilenceWatch(self._links, self.callers)
         self.readiness = PeerReadiness(self.raft)
         self._mailbox = parts.mailbox
@@ -180,7 +181,7 @@ class Driver:
     def rest(self) -> None:
         """Stop ticking, so that this node does not campaign after closing its links."""
         self._timer.cancel()
-        self._ticks.sleep(1)  # or an event would catch up on ticks, and set the timer again
+        self._ticks.sleep(1)  # otherwise an event would catch up on ticks, and set the timer again
         self.wake()
 
     def return_loan(self) -> None:
@@ -400,9 +401,11 @@ class Driver:
         if request:
             self.read(request >> 1, request & 1 == 1)
         self._turn_due = False
-        self.raft.steady_ms = self._poller.steady_ms()  # after the inputs, so the lease covers them
+        # The clock is read after the inputs, so that the lease covers them.
+        self.raft.steady_ms = self._poller.steady_ms()
         work = self.raft.take()
-        self._notice.show()  # before we send anything that invalidates the published lease
+        # Serving must see that a lease has ended before any message that ends it is sent.
+        self._notice.show()
         if work.send_now:
             self._send(work.send_now)
         if self._are_links_stale():
@@ -579,10 +582,10 @@ class Driver:
 
     def snapshot_place(self) -> SnapshotPlace:
         """The newest snapshot, for a serving process that needs compacted entries."""
-        found = self.snapshot
-        if found is None:
+        snapshot = self.snapshot
+        if snapshot is None:
             return SnapshotPlace("", 0, 0)
-        return SnapshotPlace(found.path, found.index, found.term)
+        return SnapshotPlace(snapshot.path, snapshot.index, snapshot.term)
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         """Adopt the snapshot at `index` that the serving process has written."""
@@ -597,9 +600,9 @@ class Driver:
 
     def drop_old_files(self) -> None:
         """Delete what the newest snapshot replaces: older ones, and all but a tail of the log."""
-        found = self.snapshot
-        if found is not None and found.path != self._damaged:
-            self.raft.compact(self._keep_from(found.index) - 1)
+        snapshot = self.snapshot
+        if snapshot is not None and snapshot.path != self._damaged:
+            self.raft.compact(self._keep_from(snapshot.index) - 1)
             self.disk.compact(self.raft.log.first)  # the core may not have heard of the commit
             self._end_useless_transfers()
         self._prune()
@@ -723,8 +726,9 @@ class Driver:
         if self._waiters:
             waiters = self._waiters
             self._waiters = []
-            for waiter in filter(lambda one: not one.done(), waiters):
-                waiter.set_result(None)
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_result(None)
 
 
 def _arrived(offer: SnapshotOffer, nid: str, to_nid: str) -> Message:

@@ -9,7 +9,7 @@ cdef long long _TRAILER_BYTES
 
 
 cdef class Wal:
-    cdef Py_ssize_t _groups
+    cdef Py_ssize_t _segment_groups
     cdef public object _identity, _old
     cdef public Positions _positions
     cdef public list _files

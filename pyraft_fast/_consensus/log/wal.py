@@ -100,10 +100,10 @@ class Wal:
         self._start = 0
         self.fd = -1  # these three describe the current segment; see `_use_newest`
         self._sequence = 0
-        self._limit = 0  # the offset up to which it accepts commands
+        self._limit = 0  # the segment accepts commands up to this offset
         self.end = 0  # the write offset in the current segment
-        self._groups = 0  # that it has taken
-        self._durable = 0  # the offset up to which it is synced
+        self._segment_groups = 0  # the number of write groups in the current segment
+        self._durable = 0  # the segment is synced up to this offset
         self._sealed = 0  # `end` when the last group written was a seal
         self._dead = ""  # why this log cannot be written any more
 
@@ -131,8 +131,8 @@ class Wal:
         newest snapshot and the log. Raises StorageError or DamagedFile.
         """
         remove_temporary(disk, folder, nid)
-        found = read_log(disk, folder, nid)
-        if found is None:
+        on_disk = read_log(disk, folder, nid)
+        if on_disk is None:
             check(cluster > 0 and incarnation > 0, "a new log has an identity", cluster)
             wal = cls(folder, LogIdentity(cluster, nid, incarnation), disk, segment_bytes)
             wal._start = start
@@ -142,63 +142,64 @@ class Wal:
                 wal._close_files()
                 raise
             return wal, wal._recovered(None, True)
-        identity = found.segments[0].head.identity
+        identity = on_disk.segments[0].head.identity
         if cluster not in (0, identity.cluster) or incarnation not in (0, identity.incarnation):
             raise StorageError(
                 f"the log in {folder} is of cluster {identity.cluster}, incarnation "
                 f"{identity.incarnation}, not of {cluster}, {incarnation}"
             )
-        newest = found.segments[-1]
-        if found.end < (synced := synced_offset(folder, newest.head, disk)):
-            raise damaged(newest.path, found.end, lost_tail(synced))
+        newest = on_disk.segments[-1]
+        if on_disk.end < (synced := synced_offset(folder, newest.head, disk)):
+            raise damaged(newest.path, on_disk.end, lost_tail(synced))
         wal = cls(folder, identity, disk, segment_bytes)
         try:
-            wal._take_over(found, start)
+            wal._take_over(on_disk, start)
         except BaseException:
             wal._close_files()
             raise
-        return wal, wal._recovered(found, False)
+        return wal, wal._recovered(on_disk, False)
 
-    def _recovered(self, found: LogOnDisk | None, fresh: bool) -> RecoveredLog:
-        torn = found.torn if found else None
+    def _recovered(self, on_disk: LogOnDisk | None, fresh: bool) -> RecoveredLog:
+        torn = on_disk.torn if on_disk else None
         return RecoveredLog(
             fresh,
             self._identity,
-            found.state if found else HardState(0, "", 0),
+            on_disk.state if on_disk else HardState(0, "", 0),
             self._positions.first,
             self._positions.last,
             self._last_term,
-            found.reset if found else None,
-            found.configs if found else [],
+            on_disk.reset if on_disk else None,
+            on_disk.configs if on_disk else [],
             self._start,
-            found.start if found else 0,
+            on_disk.start if on_disk else 0,
             str(torn) if torn else None,
         )
 
-    def _take_over(self, found: LogOnDisk, start: int) -> None:
+    def _take_over(self, on_disk: LogOnDisk, start: int) -> None:
         """Open an existing log, erase its torn end, and make it all durable."""
-        for segment in found.segments:
-            newest = segment is found.segments[-1]
+        for segment in on_disk.segments:
+            newest = segment is on_disk.segments[-1]
             self._files.append(self._open_file(segment, newest))
         self._use_newest()
-        self._positions = found.positions
-        self._state = found.state
-        self._last_term = found.last_term
+        self._positions = on_disk.positions
+        self._state = on_disk.state
+        self._last_term = on_disk.last_term
         # If the clock was set back, the random bits still distinguish two copies of this log.
-        behind = found.start + max(1, start % (1 << START_RANDOM_BITS))
-        self._start = start if start > found.start else behind
-        self.end = self._durable = found.end
-        self._groups = found.end // SECTOR_BYTES  # unknown, so assume that they were small
+        behind = on_disk.start + max(1, start % (1 << START_RANDOM_BITS))
+        self._start = start if start > on_disk.start else behind
+        self.end = self._durable = on_disk.end
+        # The number of write groups is not stored, so assume that they were small.
+        self._segment_groups = on_disk.end // SECTOR_BYTES
         file = self._files[-1]
         try:
             data = read_exactly(
-                self._disk, file.fd, file.head.size_bytes - found.durable, found.durable
+                self._disk, file.fd, file.head.size_bytes - on_disk.durable, on_disk.durable
             )
-            kept = found.end - found.durable
+            kept = on_disk.end - on_disk.durable
             # Rewrite the tail, which may exist only in memory. After a failed sync the kernel still
             # returns bytes that never reached the disk, and considers them clean.
-            write_all(self._disk, file.fd, data[:kept], found.durable)
-            write_zeros(self._disk, file.fd, found.end, found.durable + len(data.rstrip(b"\0")))
+            write_all(self._disk, file.fd, data[:kept], on_disk.durable)
+            write_zeros(self._disk, file.fd, on_disk.end, on_disk.durable + len(data.rstrip(b"\0")))
             self._disk.fdatasync(file.fd)
             self._disk.fsync_dir(self._folder)
         except OSError as error:
@@ -498,7 +499,7 @@ class Wal:
         """Record a group of `size` bytes, whose first entry has `index`, as part of the log."""
         self._state = state
         self.end += size
-        self._groups += 1
+        self._segment_groups += 1
         offset = self.end - _TRAILER_BYTES
         for record in records:
             offset -= padded(len(record))
@@ -565,7 +566,7 @@ class Wal:
         """
         if self._files:
             self.sync()
-            mean_bytes = (self.end + space_bytes) // (self._groups + 1)
+            mean_bytes = (self.end + space_bytes) // (self._segment_groups + 1)
             self._spares.has_large_writes = mean_bytes >= LARGE_GROUP_BYTES
         sequence = self._files[-1].head.sequence + 1 if self._files else 1
         usual = self._segment_bytes
@@ -589,7 +590,7 @@ class Wal:
         with self._lock:
             self._files.append(OpenSegment(spare.fd, path, head))
             self.end = self._durable = self._sealed = len(top) + len(group)
-        self._groups = 0
+        self._segment_groups = 0
         self._use_newest()
         self._sync_folder()
 

@@ -8,7 +8,7 @@ the data.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.data.once import Once, is_programs
 from pyraft_fast._commands.envelope import ONCE, inner_name, is_wrapped, unwrapped
@@ -53,10 +53,13 @@ from pyraft_fast.errors import InvariantError, RaftException, check
 SIGNATURE_AT: Final = _entry.HEADER_SIZE + 1
 POSITION_BITS: Final = 20  # low bits of a random seed: the command's position in its entry
 PIGGYBACKED: Final = 1 << 19  # set in the position of a read, so that it shares no write's seed
-RUN_SECONDS: Final = 0.0001  # of background applying before yielding the processor
+RUN_SECONDS: Final = 0.0001  # how long background applying runs before it yields the processor
 ITEMS_PER_SLICE: Final = 512  # snapshot items loaded between clock checks
 FOUNDING_INDEX_MAX: Final = 2  # the first membership is entry 1, or 2 after a restore
 LENGTH_PER_SLICE: Final = 64 * 1024  # total length of those items, in characters or elements
+
+# Each command is a `BoundCommand`, or a `DigestedRow` while an entry is digested.
+RowsByName: TypeAlias = dict[str, Any]
 
 
 class NodeFailure(RaftException):
@@ -86,7 +89,8 @@ class Applier:
         self._track = Track(OFF, host.store) if track is None else track
         self._digests_every = self._track.every
         self._digesting = False  # the entry being applied is digested
-        self._checked = host.store.outcome.log  # its commands whose outcomes are checked
+        # The current entry's commands whose outcomes are checked.
+        self._checked = host.store.outcome.log
         self._outcomes: OutcomeLog | None = None
         self._recorded_index = 0
         self._are_ttls_paused = False
@@ -99,18 +103,18 @@ class Applier:
         self.once = host.store.databases.once = Once(host.store, self.run_wrapped)
         self._once_stats = rows.command_stats.setdefault(ONCE, CommandStats())
         self.incarnation = 0
-        self.index = 0  # of the last applied entry; the store counts them, too
+        self.index = 0  # `index`, `term` and `time_ms` describe the last applied entry
         host.store.version = 0
-        self.term = 0  # of that entry
-        self.time_ms = 0  # the cluster's clock at it
-        self.position = 0  # of a command in its entry
+        self.term = 0
+        self.time_ms = 0
+        self.position = 0  # the running command's position in its entry
         self.applying = False  # handlers are running
         self.ops: Ops | None = None  # local recipients of the current entry's answers
         self._authors: tuple[Ops, list[Origin]] = [], []
         self.membership = b""
         self.members = NOBODY
-        self.commands = 0  # applied since the last snapshot
-        self.log_bytes = 0  # of their entries
+        self.commands = 0  # the number of commands applied since the last snapshot
+        self.log_bytes = 0  # the size of the entries applied since the last snapshot
         self.commands_total = 0
         self.snapshot_wanted: tuple[str, int, int] | None = None
         self._rng = SeededRandom(0)
@@ -181,7 +185,7 @@ class Applier:
             change_set = self.results.change_set(result_header, self.once)
             if not change_set.has_new_numbers(head.time_ms):
                 self._skip(head, STALE, result_header)
-                outdate(self._store)  # or `pyraft-fast log` would discard the next results
+                outdate(self._store)  # otherwise `pyraft-fast log` would discard the next results
                 return
             verdict = self.sessions.judge_all(result_header.batches)
         else:
@@ -277,7 +281,7 @@ class Applier:
 
     def _apply_set(
         self, change_set: ChangeSet, batches: Sequence[Sequence[int]], source: Any,
-        known: dict[str, Any],
+        known: RowsByName,
     ) -> None:  # fmt: skip
         """Store the results of a change set, and answer the calls that came from this node."""
         done = 0
@@ -296,7 +300,7 @@ class Applier:
                 decoded = done + count
             done += count
 
-    def _execute(self, head: Header, source: CommandDecoder | None, known: dict[str, Any]) -> None:
+    def _execute(self, head: Header, source: CommandDecoder | None, known: RowsByName) -> None:
         """Execute an entry in small pieces, so that each reuses memory that is still in cache."""
         ops = self.ops = self._own(head.incarnation, head.start, head.batch)
         done = 0
@@ -330,9 +334,7 @@ class Applier:
         if data is not None:
             warm_entry(data, commands)
 
-    def _apply(
-        self, commands: Sequence[tuple[int, Words]], done: int, known: dict[str, Any]
-    ) -> None:
+    def _apply(self, commands: Sequence[tuple[int, Words]], done: int, known: RowsByName) -> None:
         """Execute commands that have no local client. `done` is the position of the first."""
         for offset, words in commands:
             self.position = done
@@ -341,7 +343,7 @@ class Applier:
 
     def _answer(
         self, commands: Sequence[tuple[int, Words]], done: int, ops: Ops, answered: int,
-        known: dict[str, Any], change_set: ChangeSet | None,
+        known: RowsByName, change_set: ChangeSet | None,
     ) -> int:  # fmt: skip
         """Execute local commands and the reads between them. Returns the new `answered`."""
         position = 0
@@ -385,7 +387,7 @@ class Applier:
             self.find_row(0, unwrapped(words)).stats.fail(error)
         return reply
 
-    def _row_of(self, known: dict[str, Any], offset: int, words: Words) -> Any:
+    def _row_of(self, known: RowsByName, offset: int, words: Words) -> Any:
         """The row of a command, wrapped if this entry is digested."""
         row = known.get(words[0]) if offset == 0 else None
         return self.find_row(offset, words) if row is None else row
@@ -458,7 +460,7 @@ class Applier:
 
     def run_inner(self, offset: int, words: Words) -> object:
         """Run a write that another one wraps, as if it stood in the log. Errors are returned."""
-        known: dict[str, Any] = self._rows.digested if self._digesting else self._rows.logged
+        known: RowsByName = self._rows.digested if self._digesting else self._rows.logged
         try:
             row = self._row_of(known, offset, words)
         except RaftException as error:  # only this node lacks the handler, so it must not go on
@@ -499,7 +501,7 @@ class Applier:
         place = self.position & (PIGGYBACKED - 1)
         authors = self._authors[1]
         author = authors[place] if place < len(authors) else None
-        return getattr(author, "connection", author)  # of a transaction
+        return getattr(author, "connection", author)  # a transaction stands for its connection
 
     def _other(self, head: Header, record: bytes | memoryview) -> None:
         """Process a record that holds no commands."""

@@ -199,7 +199,7 @@ class Dispatcher:
                     return
             elif self.input.held:
                 if client.waiting or client.writing_paused:
-                    return  # until earlier answers have arrived or been read
+                    return  # earlier answers have to arrive, or be read, first
             elif not self.input.has_more and self.input.parser.failure is None:
                 if (
                     self._front.is_parting
@@ -282,7 +282,7 @@ class Dispatcher:
                 if row.write and client.budget.admits(client, row, words):
                     self._write(row, words)
                 elif row.write or client.waiting:
-                    break  # until earlier commands are answered
+                    break  # earlier commands have to be answered first
                 else:
                     client.run_alone(row, words)
             taken += 1

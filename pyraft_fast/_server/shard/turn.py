@@ -34,7 +34,7 @@ from pyraft_fast._server.stage.stage import Stage
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 
-SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
+SLICE_SECONDS: Final = 0.01  # how long a turn applies entries before it polls the sockets
 TAKE_BYTES: Final = MIB // 4
 LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
 
@@ -146,7 +146,7 @@ class Turn:
         if has_entries or self._track.needs_guard:
             with self._lock:  # the program's threads see no entry before it is checked
                 self._apply_slice()
-                if self._track.needs_guard:  # before any answer leaves
+                if self._track.needs_guard:  # outcomes are checked before any answer leaves
                     self._guard.turn()
             if self._state.is_halted:
                 return
@@ -237,7 +237,8 @@ class Turn:
                 applier.snapshot_wanted = None
                 if index > applier.index:
                     self._loader.load(path, consensus)
-                elif consensus is self._state.consensus:  # it offers no other until it hears this
+                elif consensus is self._state.consensus:
+                    # Consensus offers no other snapshot until it hears this.
                     consensus.applied(applier.index)
             elif taken.size and self._monotonic() > until:  # short entries can be slow to apply
                 return True
@@ -264,9 +265,11 @@ class Turn:
         """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
         head = header(record)
         error = self._stall.error
-        starts_over = head.kind == _entry.KIND_SNAPSHOT and not head.term  # it names no file
+        # A snapshot record without a term names no file, and makes the log start over.
+        starts_over = head.kind == _entry.KIND_SNAPSHOT and not head.term
         if error and starts_over and head.index == self._applier.index:
-            self._applier.index += error.is_applied
+            if error.is_applied:
+                self._applier.index += 1
             self._stall.end()
             self._availability.update_loading()
         elif not (error and head.kind in LOGGED):

@@ -78,17 +78,18 @@ from pyraft_fast.protocol._tracing import checked_trace
 
 logger = get_logger(__name__)
 
-SLICE_SECONDS: Final = 0.01  # of computing, before sockets are polled again
+SLICE_SECONDS: Final = 0.01  # how long calls run before the sockets are polled again
 BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where going on costs more
-BREAK_SECONDS: Final = 0.005  # after such a slice, so that reads can finish their round
-TRIAL_POLL_SECONDS: Final = 0.02  # between looks at the child that tests a call
+BREAK_SECONDS: Final = 0.005  # a break after each full slice lets reads finish their round
+TRIAL_POLL_SECONDS: Final = 0.02  # how often the child that tests a call is polled
 IN_FLIGHT_BYTES_MAX: Final = 8 * MIB  # no batch starts behind more changes
-ITEM_BYTES: Final = 256  # that a changed item takes while it is in flight, besides its value
+ITEM_BYTES: Final = 256  # the memory of a changed item in flight, besides its value
 PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
-ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
+ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # the limit for a batch with its results
 OPEN_CALLS_MAX: Final = 64  # an entry with so many takes no further batch
 OPEN_BYTES_MAX: Final = 256 * KIB  # nor does one whose calls and results are so long
-MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
+# A batch whose results expire this often is left to its node, which sends it again.
+MISSES_MAX: Final = 50
 KEEP_NUMBER: Final = (Wait, *SURELY_NOT)  # answers after which RAFT.ONCE may run a write again
 
 
@@ -149,9 +150,10 @@ class Stage:
         self._flight: deque[Staged] = deque()
         self._outgoing: list[Any] | None = None  # the entries of this turn, while it lasts
         self._serials = count()
-        self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
+        # The latest term in which an empty entry was proposed to end the pause of TTLs.
+        self._resumed_term = 0
         self.handoff = Handoff(host.nid, loop, applier, self._proposer, self._give_up)
-        self._is_resting = False  # after slow calls
+        self._is_resting = False  # the stage takes a break after slow calls
         self._ended_timer_round = -1  # the last one that a slow timer has ended
         self._results.on_skipped = self._skipped
         self._proposer.use_stage(self.send, self._executor.codes)
@@ -378,7 +380,7 @@ class Stage:
             staged.tally(offset, words, codes, calls, position)
         if batch.traces:
             for position, traceparent in unpackb(batch.traces).items():
-                if position in calls:  # unless this release lacks the command
+                if position in calls:  # a command that this release lacks is not a call
                     call = calls[position]
                     call.words = machine_call(call.words, BATCH, checked_trace(traceparent))
         if staged.changes_meaning and self._flight:
@@ -392,7 +394,8 @@ class Stage:
         if self._rollout.others and self._leads and calls and not staged.changes_meaning:
             names = [call.words[0] for call in calls.values()]
             may_run = may_run or self._rollout.is_newer_here(names, batch.code)
-            if may_run and len(batch.payload) <= PART_BYTES:  # which a header can hold
+            # A delegated batch travels in a header, which limits its size.
+            if may_run and len(batch.payload) <= PART_BYTES:
                 staged.newer_nid = self._rollout.newer_node(names, batch.code)
                 is_delegated = bool(staged.newer_nid) and self._rollout.has_met_unknown(names)
         self._applier.prefetch(commands, None)

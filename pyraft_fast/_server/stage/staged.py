@@ -48,7 +48,7 @@ class Progress:
     """The calls of an entry, and the results of those before `done`."""
 
     def __init__(self, term: int, began: float) -> None:
-        self.positions: list[int] = []  # of the calls among the entry's commands
+        self.positions: list[int] = []  # each call's position among the entry's commands
         self.words: list[list[Any]] = []
         self.onces: list[Any] = []  # the words of RAFT.ONCE, for a call that it wraps
         self.done = 0
@@ -56,7 +56,7 @@ class Progress:
         self.is_held = False  # a child is testing the next call
         self.results: dict[int, Result] = {}  # by position, like `errors` and `sessions`
         self.errors: dict[int, RaftException] = {}
-        self.sessions: UsedNumbers = {}  # of the calls that use up a number
+        self.sessions: UsedNumbers = {}  # the session numbers that the calls use up
         self.results_bytes = 0
         self.term = term
         self.began = began
@@ -105,16 +105,17 @@ class Staged(CallTally):
         self.early_ms = 0  # its calls run for a time that is this far ahead
         self.callers_until_ms = inf  # the earliest deadline among the calls that have run
         self.header: ResultHeader | None = None  # None if there is nothing to compute
-        self.entry = EMPTY_ENTRY  # until it is sealed
+        self.entry = EMPTY_ENTRY  # sealing sets the entry
         self.parts: list[bytes] = []
         self.parts_sent = 0
         self.changes: list[list[StoreChange]] = []
         self.change_bytes = 0  # roughly the memory that those take
-        self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
+        # The numbers that the entry uses up, by RAFT.ONCE session.
+        self.numbers: dict[str, int] = {}
         self.is_barrier = False  # nothing can be computed until it is applied
         self.skips_timers = False
         self.newer_nid = ""  # the node that gets it if a call meets unknown fields
-        self.progress = NO_PROGRESS  # unless it is computing or open
+        self.progress = NO_PROGRESS  # only the phases COMPUTING and OPEN have one
         self.base: bytes | None = None  # the state that its calls ran on, if they ran here
 
     def enter(self, phase: Phase) -> None:

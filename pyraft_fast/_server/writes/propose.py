@@ -56,7 +56,8 @@ LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
 STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
 GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
-BATCH_CALLS_MAX: Final = 64  # to machines; if one item that they saw expires, all run again
+# A batch has few calls to machines, since all run again if an item that they saw expires.
+BATCH_CALLS_MAX: Final = 64
 
 SendToStage: TypeAlias = Callable[[int, int, int, int, bytes, bytes], None]  # see `Stage.send`
 
@@ -165,7 +166,7 @@ class Proposer:
         if "." in name or offset == SYSTEM_OFFSET:
             batch.tally(offset, words, self._codes, None, 0)
             if batch.has_watched_call:
-                batch.calls += BATCH_CALLS_MAX  # it has to be the last one
+                batch.calls += BATCH_CALLS_MAX  # a watched call has to end its batch
             traceparent = trace_of(words)
             if traceparent is not None:
                 batch.traces = batch.traces or {}

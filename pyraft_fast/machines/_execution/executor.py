@@ -35,6 +35,7 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.machines._execution.interfaces import SwitchSteps
 from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, make_patch
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._execution.runner import CommandRun
@@ -64,8 +65,7 @@ class MachineExecutor(Executor):
         # The parts of the machines that have only one class, by title.
         self.sole_parts: dict[str, StoreView] = {}
         self.writes: dict[str, FindRun] = {}
-        # The `Registry`, which runs the steps of migrations.
-        self.steps: Any = None
+        self.steps: SwitchSteps  # the registry is built from this executor, and is set later
         self._rng = SeededRandom(0)
         self._calls = 0
         self._seeded = 0
@@ -122,7 +122,7 @@ class MachineExecutor(Executor):
         transaction.notes.seal(copied)
         try:
             if find is None:
-                answer = self.steps.compute_switch(words)
+                answer: object = self.steps.compute_switch(words)
             elif self._watches_unknown:
                 answer = self._write_tentatively(find(words), words)
             else:

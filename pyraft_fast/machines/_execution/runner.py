@@ -23,8 +23,9 @@ from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
-from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.errors import CommandError, InvariantError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
+from pyraft_fast.machines._execution.interfaces import Versions
 from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_rebound
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import Field
@@ -302,7 +303,7 @@ class CommandRun:
     def _hand_over(self, form: ValueType, holder: list[Any]) -> Any:
         """Give a caller in this process the very objects of the answer, if nobody else has them."""
         if form.root.fits(holder[0]):
-            self.transaction.end()  # which lets go of the values that the read has fetched
+            self.transaction.end()  # this releases the values that the read has fetched
             if form.is_simple:
                 return holder[0]
             if is_unshared(holder, form.classes):
@@ -313,14 +314,14 @@ class CommandRun:
 class VersionSwitch:
     """Passes each call of a command to the `CommandRun` of the version that is in charge.
 
-    `lineage` is the machine's `Lineage`. `leasts` has the number of arguments that each version
-    needs, and `check_count(version, words)` raises if a call is meant for a later one.
+    `leasts` has the number of arguments that each version needs, and `check_count(version, words)`
+    raises if a call is meant for a later one.
     """
 
     def __init__(
         self,
         name: str,
-        lineage: Any,
+        lineage: Versions,
         executor: Executor,
         runs: dict[int, CommandRun],
         leasts: dict[int, int],
@@ -338,7 +339,7 @@ class VersionSwitch:
         self._title = lineage.name
         self._active = 0  # the version in charge
         self._active_entry: object = None  # the catalog entry that states it, if any does
-        self._run: Any = None  # None if that version lacks the command
+        self._run: CommandRun | None = None  # None if that version lacks the command
         self._least = 0
 
     def find(self, words: Words) -> CommandRun:
@@ -354,8 +355,9 @@ class VersionSwitch:
             raise arity_error(self._name)
         if self._active < self._newest_version:
             self._check_count(self._active, words)
-        run: CommandRun = self._run
-        return run
+        if self._run is None:
+            raise InvariantError(f"the lineage admits {self._name}, which its version lacks")
+        return self._run
 
     def _follow_catalog(self, entry: object) -> None:
         active = self._active = self._lineage.active
