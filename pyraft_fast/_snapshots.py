@@ -37,9 +37,12 @@ PROGRESS_ITEMS: Final = 4096
 
 @contextmanager
 def open_snapshot(
-    source: str | os.PathLike[str], machine: type[M], *others: type[Machine],
-    until: datetime | None = None, program: str | None = None,
-) -> Iterator[M]:  # fmt: skip
+    source: str | os.PathLike[str],
+    machine: type[M],
+    *others: type[Machine],
+    until: datetime | None = None,
+    program: str | None = None,
+) -> Iterator[M]:
     """A read-only copy of a machine, from a backup file, an archive or a node's folder.
 
     It has the machine's fields, indexes and reads. `others` are the machines that those reads use.
@@ -120,8 +123,10 @@ def read_copy(
             if words[3] == "filled" and words[5]:
                 logger.warning(
                     "the data lack a new field of %s.%s, so this copy has made up its defaults; "
-                    "the cluster will store others", lineage.name, words[4],
-                )  # fmt: skip
+                    "the cluster will store others",
+                    lineage.name,
+                    words[4],
+                )
     for kind in kinds:
         _seal(machines.find(kind))
     return _reading(machines.find(machine))

@@ -103,9 +103,11 @@ def run_node(argv: Sequence[str]) -> int:
     )
     parser.set_defaults(raft_default_address=LOCAL_ADDRESS)
     parser.add_argument(
-        "--check", dest="raft_check", action="store_true",
+        "--check",
+        dest="raft_check",
+        action="store_true",
         help="check the settings and the files that they name, without starting",
-    )  # fmt: skip
+    )
     args = parse_default_args(parser, join_lists(_flag_file(argv)))
     if args.raft_check:
         from pyraft_fast._server.process.check import report

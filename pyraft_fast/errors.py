@@ -199,9 +199,12 @@ def add_origin(error: RaftException) -> None:
 
 
 def blend(
-    ours: type[RaftException], message: str, kinds: Iterable[type], args: Sequence[Any],
+    ours: type[RaftException],
+    message: str,
+    kinds: Iterable[type],
+    args: Sequence[Any],
     text: str | None = None,
-) -> RaftException:  # fmt: skip
+) -> RaftException:
     """An error that is an instance of `ours`, and of the first of `kinds` that allows it.
 
     It has the given `args`, and reads as `text`. Redis clients get `message`, which also stands in

@@ -133,9 +133,10 @@ class RaftNode(NodeContextManager):
         self.worker.handler.update(table_of(settings.handlers))
         self.worker.init_node(self)
         self.machines = Machines(
-            self, in_direct_read=lambda: self.engine.in_direct_read(),
+            self,
+            in_direct_read=lambda: self.engine.in_direct_read(),
             cluster=lambda: self.engine.cluster(),
-        )  # fmt: skip
+        )
         self._machine_calls: dict[str | float | None, Any] = {}  # by read level or timeout
         self.engine = Engine(self, self.settings)
         self.machines.add(*settings.machines)
@@ -278,17 +279,24 @@ class RaftNode(NodeContextManager):
         )
 
     def _ask(
-        self, words: list[Any], blocks: bool = False, level: ReadLevel | None = None,
+        self,
+        words: list[Any],
+        blocks: bool = False,
+        level: ReadLevel | None = None,
         timeout: float | None = None,
-    ) -> Future:  # fmt: skip
+    ) -> Future:
         if timeout is not None and self._is_left_to_server():
             timeout = None  # no retry could help
         return self._sender.ask(words, blocks, level, timeout)
 
     def changes(
-        self, machine: type[M], since: Position | str | None = None, *, lazy: bool = False,
+        self,
+        machine: type[M],
+        since: Position | str | None = None,
+        *,
+        lazy: bool = False,
         backlog_bytes: int = 0,
-    ) -> Changes[M]:  # fmt: skip
+    ) -> Changes[M]:
         """Follow a machine's changes: `async for change in node.changes(Orders)`.
 
         The first change holds the whole state, unless the node still has all changes after `since`.

@@ -143,8 +143,12 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
     groups = {title: parser.add_argument_group(title) for title in SECTIONS}
 
     def section(flag: str) -> Any:
-        starts = ((len(prefix), title) for title in SECTIONS for prefix in SECTIONS[title]
-                  if flag.startswith(prefix))  # fmt: skip
+        starts = (
+            (len(prefix), title)
+            for title in SECTIONS
+            for prefix in SECTIONS[title]
+            if flag.startswith(prefix)
+        )
         return groups[max(starts)[1]]
 
     with contextlib.suppress(argparse.ArgumentError):  # the program has one of its own
@@ -326,8 +330,11 @@ def _warn_of_neighbours(settings: Settings) -> None:
             get_logger(__name__).warning(
                 "%s and %s cannot both run, because a node also uses its port + 1 for other "
                 "nodes; choose ports further apart, such as %d and %d",
-                member, above, member.port, member.port + 10,
-            )  # fmt: skip
+                member,
+                above,
+                member.port,
+                member.port + 10,
+            )
             return
 
 

@@ -96,9 +96,14 @@ class Operation:
     )
 
     def __init__(
-        self, sessions: Sessions, clock: ClusterClock, words: Sequence[Any], kind: CommandKind,
-        now: float, seconds: float | None,
-    ) -> None:  # fmt: skip
+        self,
+        sessions: Sessions,
+        clock: ClusterClock,
+        words: Sequence[Any],
+        kind: CommandKind,
+        now: float,
+        seconds: float | None,
+    ) -> None:
         self.words = words
         self.kind = kind
         self.clock = clock

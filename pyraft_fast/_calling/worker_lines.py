@@ -58,9 +58,11 @@ class WorkerLine:
     """
 
     def __init__(
-        self, connection: socket.socket, loop: asyncio.AbstractEventLoop | None,
+        self,
+        connection: socket.socket,
+        loop: asyncio.AbstractEventLoop | None,
         pool: list[WorkerLine] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.loop = loop
         self.fd = connection.fileno()
         self.is_open = True

@@ -28,9 +28,10 @@ from pyraft_fast.errors import program_frames
 
 DEFINITIONS_MAX: Final = 500  # how many definitions we follow from one handler
 _OTHERS: Final = tuple(
-    path for name in ("stdlib", "platstdlib", "purelib", "platlib")
+    path
+    for name in ("stdlib", "platstdlib", "purelib", "platlib")
     if (path := sysconfig.get_paths().get(name))
-)  # fmt: skip
+)
 _NAMELESS: Final = ("name", "decorator_list", "returns", "type_comment", "type_params", "kind")
 _LITERALS: Final = (
     ast.Constant, ast.Tuple, ast.List, ast.Set, ast.Dict, ast.UnaryOp, ast.BinOp, ast.operator,

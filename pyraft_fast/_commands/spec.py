@@ -340,8 +340,12 @@ def spec_for(
     """
     ours, own = SPECS.get(name), declared(function)
     fields: dict[str, Any] = {
-        "name": name, "function": function, "kind": kind, "least": least, "most": most,
-    }  # fmt: skip
+        "name": name,
+        "function": function,
+        "kind": kind,
+        "least": least,
+        "most": most,
+    }
     if ours is not None and ours.function is function:
         is_same = (ours.kind, ours.least, ours.most or ANY) == (kind, least, most)
         return ours if is_same else replace(ours, **fields)
@@ -382,8 +386,9 @@ def _docstring(name: str, function: Callable[..., object]) -> str:
     except (OSError, SyntaxError):
         get_logger(__name__).warning(
             "the keys of handler %r are unknown, because Python has dropped its docstring and its "
-            "source cannot be read; use -O instead of -OO, or PYTHONOPTIMIZE=1", name,
-        )  # fmt: skip
+            "source cannot be read; use -O instead of -OO, or PYTHONOPTIMIZE=1",
+            name,
+        )
         return ""
 
 

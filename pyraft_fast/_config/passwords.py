@@ -18,9 +18,11 @@ BOM: Final = "\ufeff"
 FILE_BYTES_MAX: Final = 16 * KIB
 # UTF-32 comes first because its little-endian mark begins with that of UTF-16.
 ENCODINGS: Final = {
-    codecs.BOM_UTF32_LE: "utf-32", codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16",
-}  # fmt: skip
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
 # What is left of UTF-16's mark after "$(cat file)": the shell drops only the zero bytes.
 SHELL_MARKS: Final = ("\udcff\udcfe", "\udcfe\udcff")
 

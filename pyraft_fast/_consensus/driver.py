@@ -120,13 +120,22 @@ class Driver:
         self._loop = asyncio.get_running_loop()
         self._poller = poller_of(parts.system)
         self.sender = SnapshotSender(
-            host, parts.links.send, parts.pool, self._snapshot_ended, self.snapshot_damaged,
+            host,
+            parts.links.send,
+            parts.pool,
+            self._snapshot_ended,
+            self.snapshot_damaged,
             parts.system.disk,
-        )  # fmt: skip
+        )
         self.receiver = SnapshotReceiver(
-            host, parts.links.send, parts.pool, parts.folder, self._snapshot_received,
-            lambda: self.snapshot_fetcher.has, parts.system.disk,
-        )  # fmt: skip
+            host,
+            parts.links.send,
+            parts.pool,
+            parts.folder,
+            self._snapshot_received,
+            lambda: self.snapshot_fetcher.has,
+            parts.system.disk,
+        )
         self.snapshot_fetcher = SnapshotFetcher(self)
         self.log_export = LogExport(self.raft.log, self._loop.time)
         # Who opened each peer's newest link, even if that link has closed.
@@ -734,6 +743,12 @@ class Driver:
 def _arrived(offer: SnapshotOffer, nid: str, to_nid: str) -> Message:
     """The message that tells the core that a received snapshot is on disk."""
     return Message(
-        MessageKind.SNAPSHOT, nid, to_nid, 0, index=offer.index, log_term=offer.term,
-        clock_ms=offer.time_ms, membership=Membership.decode(offer.membership),
-    )  # fmt: skip
+        MessageKind.SNAPSHOT,
+        nid,
+        to_nid,
+        0,
+        index=offer.index,
+        log_term=offer.term,
+        clock_ms=offer.time_ms,
+        membership=Membership.decode(offer.membership),
+    )

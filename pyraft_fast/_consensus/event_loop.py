@@ -53,9 +53,12 @@ class ConsensusLoop(asyncio.SelectorEventLoop):
         self.call_exception_handler({"message": "a callback failed", "exception": error})
 
     def _make_socket_transport(
-        self, sock: socket.socket, protocol: asyncio.BufferedProtocol,
-        waiter: asyncio.Future[None] | None = None, **_: Any,
-    ) -> SocketTransport:  # fmt: skip
+        self,
+        sock: socket.socket,
+        protocol: asyncio.BufferedProtocol,
+        waiter: asyncio.Future[None] | None = None,
+        **_: Any,
+    ) -> SocketTransport:
         """Override asyncio's factory for accepted and dialled connections."""
         extra: dict[str, Any] = {"socket": sock}
         with contextlib.suppress(OSError):  # it is closed already, or it is the pipe

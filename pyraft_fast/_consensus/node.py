@@ -82,10 +82,16 @@ class ConsensusNode:
     """The consensus side of one node. It is the host of its links (`PeerHost`)."""
 
     def __init__(
-        self, settings: Settings, parent: ParentPipe, ring: Ring, mailbox: Mailbox,
-        wake_serving: Callable[[], None], system: ConsensusSystem, wakeup: int,
+        self,
+        settings: Settings,
+        parent: ParentPipe,
+        ring: Ring,
+        mailbox: Mailbox,
+        wake_serving: Callable[[], None],
+        system: ConsensusSystem,
+        wakeup: int,
         lock: HeldLock | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._settings = settings
         self._lock = lock
         self._watch: FileWatch | None = None
@@ -141,9 +147,14 @@ class ConsensusNode:
             None, recovery.open_log, settings, disk, found, start
         )
         promises = await loop.run_in_executor(
-            None, PromiseFile, settings.folder, settings.nid, recovered.identity.cluster,
-            settings.election_ms[0], disk,
-        )  # fmt: skip
+            None,
+            PromiseFile,
+            settings.folder,
+            settings.nid,
+            recovered.identity.cluster,
+            settings.election_ms[0],
+            disk,
+        )
         driver = self._run(recovered, promises)
         driver.raft.term_skip = rollback_detector.term_skip(driver.raft, start)
         control = self._control = Control(driver, self)
@@ -521,9 +532,12 @@ class ConsensusNode:
 
 
 def make_raft(
-    settings: Settings, recovered: recovery.RecoveredState, rng: random.Random,
-    former_promise_ms: int = 0, promise_ms_max: int = ELECTION_TIMEOUT_MS_MAX,
-) -> Raft:  # fmt: skip
+    settings: Settings,
+    recovered: recovery.RecoveredState,
+    rng: random.Random,
+    former_promise_ms: int = 0,
+    promise_ms_max: int = ELECTION_TIMEOUT_MS_MAX,
+) -> Raft:
     """Build the Raft core of a recovered node."""
     wal, snapshot = recovered.wal, recovered.snapshot
     place = (0, 0) if snapshot is None else (snapshot.index, snapshot.term)
@@ -532,10 +546,13 @@ def make_raft(
         settings.nid,
         recovered.identity.incarnation,
         max(settings.heartbeat_ms // TICK_MS, 1),
-        settings.election_ms[0] // TICK_MS, settings.election_ms[1] // TICK_MS,
-        tick_ms=TICK_MS, commit_at_once=settings.commit_at_once, priority=settings.priority,
+        settings.election_ms[0] // TICK_MS,
+        settings.election_ms[1] // TICK_MS,
+        tick_ms=TICK_MS,
+        commit_at_once=settings.commit_at_once,
+        priority=settings.priority,
         former_promise_ticks=former_promise_ms // TICK_MS,
         promise_ticks_max=promise_ms_max // TICK_MS,
-    )  # fmt: skip
+    )
     clock_ms = 0 if snapshot is None else snapshot.time_ms
     return Raft(config, log, recovered.hard, recovered.snapshot_membership, rng, clock_ms)

@@ -45,10 +45,13 @@ class ParentPipe(asyncio.BufferedProtocol):
     """
 
     def __init__(
-        self, on_start: Callable[[dict[str, object]], PipeHost], on_shutdown: Callable[[], None],
-        describe: Callable[[], str], on_received: Callable[[int], None],
+        self,
+        on_start: Callable[[dict[str, object]], PipeHost],
+        on_shutdown: Callable[[], None],
+        describe: Callable[[], str],
+        on_received: Callable[[int], None],
         exit: Callable[[int], NoReturn] = os._exit,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._exit = exit
         self._on_start = on_start
         self._on_shutdown = on_shutdown

@@ -62,9 +62,12 @@ class Publisher:
     """
 
     def __init__(
-        self, ring: Ring, wake: Callable[[], None], later: Callable[[], None] | None,
+        self,
+        ring: Ring,
+        wake: Callable[[], None],
+        later: Callable[[], None] | None,
         snapshot_place: Callable[[], SnapshotPlace],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.ring = ring
         self._snapshot_place = snapshot_place
         self._wake = wake

@@ -25,9 +25,11 @@ class Sandbox:
     """
 
     def __init__(
-        self, function: Callable[[list[object]], bytes], calls: Sequence[list[object]],
+        self,
+        function: Callable[[list[object]], bytes],
+        calls: Sequence[list[object]],
         seconds_max: float,
-    ) -> None:  # fmt: skip
+    ) -> None:
         ours, theirs = (Connection(end.detach()) for end in socket.socketpair())
         for end in (ours, theirs):
             os.set_blocking(end.fileno(), True)  # whatever the program's default timeout is

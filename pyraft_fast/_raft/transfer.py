@@ -103,10 +103,12 @@ def best_successor(raft: RaftState, can_catch_up: bool = True) -> Progress | Non
 def _rank(raft: RaftState, peer: Progress) -> tuple[int, ...]:
     nid = peer.nid
     return (
-        is_fit(raft, peer), raft.ready.get(nid, True),
-        raft.fitness.get(nid, UNREPORTED).takes_writes, nid in raft.ready,
+        is_fit(raft, peer),
+        raft.ready.get(nid, True),
+        raft.fitness.get(nid, UNREPORTED).takes_writes,
+        nid in raft.ready,
         raft.settings_of(nid).priority,
-    )  # fmt: skip
+    )
 
 
 def prompt_successor(raft: RaftState) -> None:

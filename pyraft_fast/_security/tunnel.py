@@ -325,8 +325,11 @@ class MutualTunnel(Tunnel):
     def _begin(self) -> None:
         if not self._engine.getpeercert():
             self._above = Tunnel(
-                self._above, self._verifier, self._buffer, is_server=False,
+                self._above,
+                self._verifier,
+                self._buffer,
+                is_server=False,
                 handshakes=self._handshakes,
                 failed=self._failed,
-            )  # fmt: skip
+            )
         super()._begin()

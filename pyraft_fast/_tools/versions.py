@@ -61,9 +61,10 @@ def _parser() -> argparse.ArgumentParser:
     parser = tool_parser("versions", DESCRIPTION, EPILOG)
     parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
-        "--program", metavar="FILE",
+        "--program",
+        metavar="FILE",
         help="a program that has a node, with its flags in quotes; or MODULE:NODE",
-    )  # fmt: skip
+    )
     parser.add_argument("--json", action="store_true", help="print JSON")
     add_client_flags(parser)
     return parser

@@ -272,9 +272,13 @@ class ClusterOperation(Operation):
     __slots__ = ("_cluster", "_group", "_moved", "_redirection", "is_slow", "member", "slot")
 
     def __init__(
-        self, cluster: ClusterState, words: Sequence[Any], kind: CommandKind, now: float,
+        self,
+        cluster: ClusterState,
+        words: Sequence[Any],
+        kind: CommandKind,
+        now: float,
         seconds: float,
-    ) -> None:  # fmt: skip
+    ) -> None:
         sessions = cluster.sessions if kind.method is None else cluster.typed_sessions
         Operation.__init__(self, sessions, cluster.clock, words, kind, now, seconds)
         self.member = cluster.current

@@ -20,9 +20,12 @@ class ServerConnection:
     """
 
     def __init__(
-        self, member: Address, seconds: float, context: ssl.SSLContext | None = None,
+        self,
+        member: Address,
+        seconds: float,
+        context: ssl.SSLContext | None = None,
         parser: ReplyParser | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.member = member
         self.is_packed = False  # see `expect_packed`
         self._parser = ReplyParser(text=True) if parser is None else parser

@@ -71,9 +71,14 @@ class Changes(Generic[M]):
     """
 
     def __init__(
-        self, machines: Machines, kind: type[M], read: ReadFunction, since: Position | None,
-        is_lazy: bool = False, backlog_bytes: int = 0,
-    ) -> None:  # fmt: skip
+        self,
+        machines: Machines,
+        kind: type[M],
+        read: ReadFunction,
+        since: Position | None,
+        is_lazy: bool = False,
+        backlog_bytes: int = 0,
+    ) -> None:
         self._is_lazy = is_lazy
         self._feed = machines.feed
         self._kind = kind
@@ -183,9 +188,13 @@ class Changes(Generic[M]):
         value = None if stored is None else view.form_of(name).fetch(stored)
         self.position = Position(self._feed.cluster(), record.entry, record.place)
         return Change(
-            self._kind, field_of(view, name), key_of(view, name), value, self.position,
+            self._kind,
+            field_of(view, name),
+            key_of(view, name),
+            value,
+            self.position,
             stored is None,
-        )  # fmt: skip
+        )
 
     def _whole(self) -> Generator[Future | float, None, Change | None]:
         """Fetch the whole state, or return None if the node cannot serve it now."""
@@ -277,9 +286,12 @@ LATE: Final = _Late()
 
 
 def until(
-    read: ReadFunction, machines: Machines, kind: type[M], condition: Callable[[M], T],
+    read: ReadFunction,
+    machines: Machines,
+    kind: type[M],
+    condition: Callable[[M], T],
     seconds: float | None,
-) -> Condition[T]:  # fmt: skip
+) -> Condition[T]:
     """Evaluate a condition now and after each change to its machine, until it is true."""
     if inspect.iscoroutinefunction(condition):  # its coroutine would count as true
         raise TypeError("a condition must be a plain function, not `async def`")

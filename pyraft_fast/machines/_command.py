@@ -115,13 +115,18 @@ class MachineCommand:
         release = lineage.releases[version]
         is_write = method.is_write
         run: CommandRun = CommandRun(
-            self._transaction, release.machine, method.name, method.positional,
+            self._transaction,
+            release.machine,
+            method.name,
+            method.positional,
             [param.form.kind if is_plain(param) else None for param in method.parameters],
             [self._reader(method, parameter) for parameter in method.parameters],
-            None if method.more is None else self._reader(method, method.more), method.answer,
+            None if method.more is None else self._reader(method, method.more),
+            method.answer,
             lambda words, nothing: waiting(lineage, run, self._executor, words, nothing, is_write),
-            method.waits, partial(lineage.admit, release, method),
-        )  # fmt: skip
+            method.waits,
+            partial(lineage.admit, release, method),
+        )
         if release is lineage.newest:  # the caller expects its own classes
             run.own_name = method.pinned
         if method.is_write and version > 1:
@@ -155,11 +160,14 @@ class MachineCommand:
         handler = write if method.is_write else read
         handler.__doc__ = method.help
         mark(
-            handler, level=self._lineage.old_logs.level_of(release.shape), source=Source.MACHINE,
-            codes=partial(release.shape.codes, method), machine=self._lineage.name,
+            handler,
+            level=self._lineage.old_logs.level_of(release.shape),
+            source=Source.MACHINE,
+            codes=partial(release.shape.codes, method),
+            machine=self._lineage.name,
             may_wait=any(other.waits for other in methods),
             is_internal=any(other.is_internal for other in methods),
-        )  # fmt: skip
+        )
         if method.is_write:
             mark(handler, applied=run.write, prepare=self._preparing(version), grows=method.grows)
             if method.waits or method.is_idle:
@@ -225,9 +233,13 @@ def _screen(method: Method) -> GapScreen | None:
 
 
 def waiting(
-    lineage: Lineage, run: CommandRun, executor: MachineExecutor | None, words: Words,
-    nothing: NothingYet, is_write: bool = False,
-) -> Wait:  # fmt: skip
+    lineage: Lineage,
+    run: CommandRun,
+    executor: MachineExecutor | None,
+    words: Words,
+    nothing: NothingYet,
+    is_write: bool = False,
+) -> Wait:
     """Block the caller until an item that the command looked at changes.
 
     Identical writes, and writes in the same line, take turns. Each is tried on this node's data
@@ -246,9 +258,13 @@ def waiting(
         keys.add(lineage.version_key)
     share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
     return Wait(
-        keys, nothing.seconds, run.answer(nothing.otherwise), takes=is_write,
-        room=lambda key, value: int(_finds(run, executor, words, is_write)), share=share,
-    )  # fmt: skip
+        keys,
+        nothing.seconds,
+        run.answer(nothing.otherwise),
+        takes=is_write,
+        room=lambda key, value: int(_finds(run, executor, words, is_write)),
+        share=share,
+    )
 
 
 def _finds(run: CommandRun, executor: MachineExecutor | None, words: Words, is_write: bool) -> bool:

@@ -57,9 +57,12 @@ class Machines:
     """A node's machines. Every node adds them before it starts. `is_checked` has no effect."""
 
     def __init__(
-        self, node: MachineHost, is_checked: bool = False,
-        in_direct_read: Callable[[], bool] = bool, cluster: Callable[[], int] = int,
-    ) -> None:  # fmt: skip
+        self,
+        node: MachineHost,
+        is_checked: bool = False,
+        in_direct_read: Callable[[], bool] = bool,
+        cluster: Callable[[], int] = int,
+    ) -> None:
         self._node = node
         self._earlier_levels = EarlierLevels(self.find)
         self._transaction = MachineTransaction(
@@ -143,8 +146,11 @@ class Machines:
         title = kind.machine_name
         key = changed_key(kind)
         fields = StoredFields(
-            title, transaction, {**shape.fields, **shape.implicit}, shape.defaults,
-        )  # fmt: skip
+            title,
+            transaction,
+            {**shape.fields, **shape.implicit},
+            shape.defaults,
+        )
         tables = {
             name: shape.table_classes[name](f"{title}.{name}", transaction, *forms)
             for name, forms in shape.tables.items()
@@ -159,9 +165,12 @@ class Machines:
         for name, index in shape.indexes.items():
             vars(machine)[name] = index.over(tables[index.table], name)
         vars(machine).update(
-            tables, _work=transaction, _fields=fields, _others=partial(self._other, title),
+            tables,
+            _work=transaction,
+            _fields=fields,
+            _others=partial(self._other, title),
             _random=self._random,
-        )  # fmt: skip
+        )
         reset_caches(machine)
         return machine
 
@@ -218,9 +227,11 @@ class Machines:
         return submit(words)
 
     def reading(
-        self, kind: type[M], look: Callable[[M], Any],
+        self,
+        kind: type[M],
+        look: Callable[[M], Any],
         patience: tuple[float | None, Any] | None = None,
-    ) -> Callable[[], Any]:  # fmt: skip
+    ) -> Callable[[], Any]:
         """A function that runs `look` on a machine like one of its reads.
 
         It raises TryAgain until all items have this class's version. With `patience`, the arguments
@@ -242,7 +253,16 @@ class Machines:
             return lineage.stamp(release)
 
         run = CommandRun(
-            self._transaction, machine, look.__name__, look, [], [], None, None,
-            lambda words, nothing: waiting(lineage, run, None, words, nothing), True, admit,
-        )  # fmt: skip
+            self._transaction,
+            machine,
+            look.__name__,
+            look,
+            [],
+            [],
+            None,
+            None,
+            lambda words, nothing: waiting(lineage, run, None, words, nothing),
+            True,
+            admit,
+        )
         return lambda: run.read([look.__name__])

@@ -92,9 +92,15 @@ class Queue(Machine):
         if not self._is_at(id, attempt):
             return False
         for part in (
-            self.jobs, self.failed, self.again, self.taken, self.leases, self.attempts_per_retry,
-            self.delay_ends, self.delay_alarms,
-        ):  # fmt: skip
+            self.jobs,
+            self.failed,
+            self.again,
+            self.taken,
+            self.leases,
+            self.attempts_per_retry,
+            self.delay_ends,
+            self.delay_alarms,
+        ):
             part.pop(id, None)
         return True
 

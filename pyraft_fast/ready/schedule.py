@@ -61,9 +61,13 @@ class Schedule(Machine):
 
     @write
     def every(
-        self, name: str, seconds: float, body: str = "", first: datetime | None = None,
+        self,
+        name: str,
+        seconds: float,
+        body: str = "",
+        first: datetime | None = None,
         move: bool | None = None,
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Schedules a recurring job; false if the same schedule already exists.
 
         If only its times differ from those that `first` implies, `move` says whether they change.
@@ -266,5 +270,7 @@ def _is_in_series(first: datetime, seconds: float, due: datetime) -> bool:
 def _warn_of_unmoved(machine: str, name: str) -> None:
     logger.warning(
         "%s.every: job %r keeps its times, although `first` asks for others. Pass move=True to "
-        "move it, or move=False if `first` is only meant for a new job", machine, name,
-    )  # fmt: skip
+        "move it, or move=False if `first` is only meant for a new job",
+        machine,
+        name,
+    )

@@ -186,12 +186,21 @@ class InMemoryConsensus:
         group, now_ms = self._group, self._group.next_time_ms()
         role = group.role_of(self._number)
         return {
-            "role": role.role, "term": role.term, "leader": role.leader_nid,
-            "leader_addr": role.leader_addr, "commit": self._published or 0, "cluster": CLUSTER,
-            "last": self._published or 0, "stable": self._published or 0,
-            "voters": [*map(str, group.numbers)], "learners": [],
-            "clock_ms": now_ms, "steady_ms": now_ms, "clock_shift_ms": 0, "clock_is_sure": True,
-        }  # fmt: skip
+            "role": role.role,
+            "term": role.term,
+            "leader": role.leader_nid,
+            "leader_addr": role.leader_addr,
+            "commit": self._published or 0,
+            "cluster": CLUSTER,
+            "last": self._published or 0,
+            "stable": self._published or 0,
+            "voters": [*map(str, group.numbers)],
+            "learners": [],
+            "clock_ms": now_ms,
+            "steady_ms": now_ms,
+            "clock_shift_ms": 0,
+            "clock_is_sure": True,
+        }
 
     def _decline(self, *_: object) -> Any:
         """There are no leases, mailbox, files or process, and the log is never shortened."""

@@ -44,11 +44,18 @@ class TwinProcess:
         hash_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
         self._process = subprocess.Popen(
             [sys.executable, "-m", "pyraft_fast.testing._twin", str(theirs), str(answers)],
-            env={**os.environ, "PYTHONHASHSEED": hash_seed, "TZ": other_zone(), IN_TWIN: "1",
-                 "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            env={
+                **os.environ,
+                "PYTHONHASHSEED": hash_seed,
+                "TZ": other_zone(),
+                IN_TWIN: "1",
+                "PYTHONPATH": os.pathsep.join(filter(None, sys.path)),
+            },
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
             pass_fds=(theirs, answers),
-        )  # fmt: skip
+        )
         os.close(theirs)
         os.close(answers)
 

@@ -36,9 +36,14 @@ class RecordedEntries:
         return self.records[index - self.base.last :]
 
     def add(
-        self, kind: int, term: int, time_ms: int, count: int = 0, payload: bytes = b"",
+        self,
+        kind: int,
+        term: int,
+        time_ms: int,
+        count: int = 0,
+        payload: bytes = b"",
         session: tuple[int, int, int] = (0, 0, 0),
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Append an entry. `session` is its (origin, start, batch)."""
         record = _entry.seal(kind, self.last + 1, term, time_ms, *session, count, payload)
         self._bytes += len(record)

@@ -26,9 +26,11 @@ WRITES_FOR_ONE: Final = 3  # weight of each write, relative to a read or an even
 PARTS: Final = 3  # lists that are joined into one sequence
 MORE_MAX: Final = 3  # values for `*args`
 EVENTS: Final = (
-    ClusterEvent("change_leader"), ClusterEvent("restart"), ClusterEvent("pass_time", (1,)),
+    ClusterEvent("change_leader"),
+    ClusterEvent("restart"),
+    ClusterEvent("pass_time", (1,)),
     ClusterEvent("pass_time", (3600,)),
-)  # fmt: skip
+)
 ANSWERS: Final = (LookupError, ValueError)  # allowed exceptions: clients get them as errors
 
 
@@ -87,10 +89,14 @@ def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
 
 
 def fuzz(
-    *machines: type[Machine], invariant: Callable[[Cluster], object] | None = None,
-    values: Own | None = None, raises: tuple[type[BaseException], ...] = ANSWERS,
-    examples: int = EXAMPLES, steps_max: int = STEPS_MAX, random_seed: int | None = None,
-) -> None:  # fmt: skip
+    *machines: type[Machine],
+    invariant: Callable[[Cluster], object] | None = None,
+    values: Own | None = None,
+    raises: tuple[type[BaseException], ...] = ANSWERS,
+    examples: int = EXAMPLES,
+    steps_max: int = STEPS_MAX,
+    random_seed: int | None = None,
+) -> None:
     """Try command sequences, interleaved with restarts, leader changes and passing time.
 
     Raises Fails with the shortest failing sequence, as code. A sequence fails if nodes differ, if
@@ -128,10 +134,16 @@ def fuzz(
         test = seed(random_seed)(test)
     try:
         settings(
-            max_examples=examples, derandomize=random_seed is None, database=None, deadline=None,
-            report_multiple_bugs=False, verbosity=Verbosity.quiet, print_blob=False,
-            suppress_health_check=[*HealthCheck], phases=(Phase.generate, Phase.shrink),
-        )(test)()  # fmt: skip
+            max_examples=examples,
+            derandomize=random_seed is None,
+            database=None,
+            deadline=None,
+            report_multiple_bugs=False,
+            verbosity=Verbosity.quiet,
+            print_blob=False,
+            suppress_health_check=[*HealthCheck],
+            phases=(Phase.generate, Phase.shrink),
+        )(test)()
     except Exception:
         if not failed:
             raise

@@ -154,25 +154,37 @@ class InProcessReplica(NodeService):
     successor: InProcessReplica  # after a restart
 
     def __init__(
-        self, number: int, program: ProgramCode, owner: ReplicaOwner, group: Group,
-        history: History, where: str, saved: Checkpoint,
-    ) -> None:  # fmt: skip
+        self,
+        number: int,
+        program: ProgramCode,
+        owner: ReplicaOwner,
+        group: Group,
+        history: History,
+        where: str,
+        saved: Checkpoint,
+    ) -> None:
         self.number, self.owner, self.group = number, owner, group
         loop: Any = group.timeline
         # No file can be read or created below the null device. The history replaces the digests,
         # since a difference has to be reported rather than repaired.
         node = self.node = SimulatedNode(
-            str(number), addr_of(number), worker=MergedWorker(None, BuiltIn()),
-            folder=os.devnull, digests="off",
-        )  # fmt: skip
+            str(number),
+            addr_of(number),
+            worker=MergedWorker(None, BuiltIn()),
+            folder=os.devnull,
+            digests="off",
+        )
         system = ServingSystem(
-            monotonic=loop.time, steady_ms=group.next_time_ms, wall_ms=group.next_time_ms,
-            steady_ns=lambda: round(loop.seconds * 1e9), disk=UnsyncedDisk(),
+            monotonic=loop.time,
+            steady_ms=group.next_time_ms,
+            wall_ms=group.next_time_ms,
+            steady_ns=lambda: round(loop.seconds * 1e9),
+            disk=UnsyncedDisk(),
             yield_cpu=lambda: None,
             memory_bytes=lambda: 0,  # the allocators take 10 ms to walk the heap of a large suite
             map_mark=lambda path, creates: bytearray(MARK_BYTES),
             make_snapshot_writer=partial(InlineSnapshotWriter, owner),
-        )  # fmt: skip
+        )
         spawn: Any = partial(InMemoryConsensus, group, number, saved)
         super().__init__(node, node.settings, Callbacks(node), loop, spawn, system)
         shard, recorder = self.shard, Recorder(node.store, history, where, saved.done, loop)

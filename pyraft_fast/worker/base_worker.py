@@ -37,17 +37,29 @@ PONG: Final = Status("PONG")
 
 
 @COMMANDS.local(
-    "PING [message]", "1.0.0", "Returns PONG or the message.", most=1, group="connection",
-    fast=True, before_joining=True, harmless=True, at_once=True,
-)  # fmt: skip
+    "PING [message]",
+    "1.0.0",
+    "Returns PONG or the message.",
+    most=1,
+    group="connection",
+    fast=True,
+    before_joining=True,
+    harmless=True,
+    at_once=True,
+)
 def do_ping(node: AdminHost, words: Words) -> Any:
     return words[1] if len(words) > 1 else PONG
 
 
 @COMMANDS.local(
-    "ECHO message", "1.0.0", "Returns the message.", group="connection", fast=True, harmless=True,
+    "ECHO message",
+    "1.0.0",
+    "Returns the message.",
+    group="connection",
+    fast=True,
+    harmless=True,
     at_once=True,
-)  # fmt: skip
+)
 def do_echo(node: AdminHost, words: Words) -> Any:
     return words[1]
 
@@ -62,13 +74,23 @@ def do_time(node: AdminHost, words: Words) -> list[str]:
 
 
 @COMMANDS.local(
-    "READWRITE", "3.0.0", "Accepted; every node answers reads.", group="cluster", fast=True,
-    acl="connection", at_once=True,
-)  # fmt: skip
+    "READWRITE",
+    "3.0.0",
+    "Accepted; every node answers reads.",
+    group="cluster",
+    fast=True,
+    acl="connection",
+    at_once=True,
+)
 @COMMANDS.local(
-    "READONLY", "3.0.0", "Accepted; every node answers reads.", group="cluster", fast=True,
-    acl="connection", at_once=True,
-)  # fmt: skip
+    "READONLY",
+    "3.0.0",
+    "Accepted; every node answers reads.",
+    group="cluster",
+    fast=True,
+    acl="connection",
+    at_once=True,
+)
 def do_ok(node: AdminHost, words: Words) -> bool:
     return True
 
@@ -91,9 +113,22 @@ class BaseWorker(Worker):
     def __init__(self, addr: str | None = None) -> None:
         super().__init__(addr)
         for module in (
-            acl, run_as, cluster, command, config, copies, eviction, info, machine_state, memory,
-            once, pubsub, raft_control, sentinel, timers,
-        ):  # fmt: skip
+            acl,
+            run_as,
+            cluster,
+            command,
+            config,
+            copies,
+            eviction,
+            info,
+            machine_state,
+            memory,
+            once,
+            pubsub,
+            raft_control,
+            sentinel,
+            timers,
+        ):
             self.handler.update(module.COMMANDS.table())
         self.handler.update(COMMANDS.table())
         self.set_protocol(RespProtocol())

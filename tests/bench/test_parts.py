@@ -139,8 +139,10 @@ def test_session_keeps_our_servers_whatever_the_peers_and_pairs_them_with_anothe
     session = session_in(tmp_path, peers=["etcd"], before=tmp_path)
     servers = session.servers(["redis-always", "etcd", "ours-3"])
     assert [(server.title, server.env) for server in servers] == [
-        ("etcd, 3 nodes", {}), ("3 nodes, before", {"PYTHONPATH": str(tmp_path)}), ("3 nodes", {}),
-    ]  # fmt: skip
+        ("etcd, 3 nodes", {}),
+        ("3 nodes, before", {"PYTHONPATH": str(tmp_path)}),
+        ("3 nodes", {}),
+    ]
 
 
 def test_session_notes_why_a_server_did_not_start(tmp_path: Path) -> None:

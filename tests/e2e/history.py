@@ -186,10 +186,18 @@ class Client(threading.Thread):
             returned = now if outcome is Outcome.OK else FOREVER
             self.operations.append(
                 Operation(
-                    key, kind, argument, invoked, returned, outcome, result,
-                    f"{self.name}@{self._node.nid if self._node else ''}", group, place,
+                    key,
+                    kind,
+                    argument,
+                    invoked,
+                    returned,
+                    outcome,
+                    result,
+                    f"{self.name}@{self._node.nid if self._node else ''}",
+                    group,
+                    place,
                 )
-            )  # fmt: skip
+            )
             self.refused += outcome is Outcome.FAILED
             self.acknowledged += outcome is Outcome.OK and kind != "get"
             outcomes.append(outcome)
@@ -271,10 +279,16 @@ def final_reads(nodes: Iterable[Node], keys: Sequence[str]) -> list[Operation]:
                 value = client.get(key)
                 found.append(
                     Operation(
-                        key, "get", None, invoked, time.monotonic(), Outcome.OK, value,
+                        key,
+                        "get",
+                        None,
+                        invoked,
+                        time.monotonic(),
+                        Outcome.OK,
+                        value,
                         f"last@{node.nid}",
                     )
-                )  # fmt: skip
+                )
     return found
 
 

@@ -102,9 +102,12 @@ class Pods:
         with pod.output.open("ab") as out:
             pod.process = subprocess.Popen(
                 [*pod.command(), *self._args(name, str(secrets))],
-                stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd=self._folder,
+                stdin=subprocess.DEVNULL,
+                stdout=out,
+                stderr=out,
+                cwd=self._folder,
                 env={**os.environ, "PYTHONPATH": str(ROOT)},
-            )  # fmt: skip
+            )
         return pod
 
     def _args(self, name: str, secrets: str) -> list[str]:

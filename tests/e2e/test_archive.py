@@ -381,9 +381,11 @@ def test_the_unit_keeps_an_archive_as_a_user_from_the_manual(
     archive, port = tmp_path / "archive", free_port()
     (flags,) = re.findall(r"(?m)^FLAGS=(.*)$", (SYSTEMD / "archive.conf").read_text())
     line = Template(*unit("pyraft-fast-archive.service")["ExecStart"]).substitute(
-        NODES=node.addr, STATE_DIRECTORY=archive, CREDENTIALS_DIRECTORY=tmp_path,
+        NODES=node.addr,
+        STATE_DIRECTORY=archive,
+        CREDENTIALS_DIRECTORY=tmp_path,
         FLAGS=flags.replace(":8019", f":{port}"),
-    )  # fmt: skip
+    )
     with subprocess.Popen([*TOOL, *line.split()[1:]], cwd=ROOT) as process:
         try:
             eventually(lambda: process.poll() or list(archive.glob("*.backup")))

@@ -75,9 +75,13 @@ class Wallet(WebServer):
         command = [sys.executable, "-B", "-m", "pyraft_fast", words[0]]
         command += [f"127.0.0.1:{self.node_port}"]
         return subprocess.run(
-            [*command, *words[1:]], cwd=self.folder, env=ENVIRONMENT, capture_output=True,
-            text=True, timeout=WAIT_SECONDS,
-        )  # fmt: skip
+            [*command, *words[1:]],
+            cwd=self.folder,
+            env=ENVIRONMENT,
+            capture_output=True,
+            text=True,
+            timeout=WAIT_SECONDS,
+        )
 
     def check(self, source: str) -> subprocess.CompletedProcess[str]:
         (self.folder / "ledger.py").write_text(source)

@@ -93,8 +93,11 @@ def cli(port: int, *words: str, **options: object) -> str:
     program = require_program("redis-cli")
     done = subprocess.run(
         [program, "-p", str(port), *words],
-        capture_output=True, text=True, timeout=60, **options,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=60,
+        **options,
+    )
     return done.stdout + done.stderr
 
 

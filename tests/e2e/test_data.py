@@ -43,9 +43,13 @@ ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
 def run(*words: str, status: int = 0, **options: Any) -> str:
     """Run a pyraft-fast command, and return its standard output and standard error."""
     done = subprocess.run(
-        [*PRODUCT, *words], capture_output=True, text=True, timeout=WAIT_SECONDS,
-        env={**ENVIRONMENT, **options.pop("env", {})}, **options,
-    )  # fmt: skip
+        [*PRODUCT, *words],
+        capture_output=True,
+        text=True,
+        timeout=WAIT_SECONDS,
+        env={**ENVIRONMENT, **options.pop("env", {})},
+        **options,
+    )
     assert done.returncode == status, done
     return done.stdout + done.stderr
 

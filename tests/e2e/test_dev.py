@@ -108,9 +108,11 @@ def test_only_users_who_may_read_a_machine_see_its_state(shop: tuple[Node, int])
     assert look(Forwarded="for=192.0.2.1") == 401
     assert "a secret" not in ask(port, "/status.json")[1]
     users = {
-        "reader": "+info +raft.state %R~orders", "elsewhere": "+info +raft.state ~other",
-        "caller": "+info +@orders +@read ~*", "default": "",
-    }  # fmt: skip
+        "reader": "+info +raft.state %R~orders",
+        "elsewhere": "+info +raft.state ~other",
+        "caller": "+info +@orders +@read ~*",
+        "default": "",
+    }
     for name, rules in users.items():
         client.execute_command("ACL", "SETUSER", name, "on", ">word", *rules.split())
     refused = ("", "reader:wrong", "elsewhere:word", "caller:word")

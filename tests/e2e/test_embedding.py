@@ -93,10 +93,13 @@ def test_a_signal_ends_the_node_before_the_program(
 ) -> None:
     command = [sys.executable, "-c", PROGRAM, how, f"127.0.0.1:{free_port()}", str(tmp_path)]
     with subprocess.Popen(
-        command, env={**os.environ, "PYTHONPATH": str(ROOT)}, text=True,
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+        command,
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
         preexec_fn=lambda: signal.signal(number, signal.SIG_DFL),  # nohup ignores SIGHUP
-    ) as process:  # fmt: skip
+    ) as process:
         try:
             assert process.stdout is not None
             assert process.stdout.readline() == "ready\n"
@@ -129,9 +132,12 @@ def test_a_node_ends_with_its_program(tmp_path: Path) -> None:
     """It stops cleanly, and only after the last thread that the program waits for."""
     flags = f"-i 1 -a 127.0.0.1:{free_port()} --dir '{tmp_path}/my data'"
     done = subprocess.run(
-        [sys.executable, "-c", ENDS], env={**os.environ, "PYTHONPATH": str(ROOT), "NODE": flags},
-        capture_output=True, text=True, timeout=60,
-    )  # fmt: skip
+        [sys.executable, "-c", ENDS],
+        env={**os.environ, "PYTHONPATH": str(ROOT), "NODE": flags},
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     assert (done.returncode, done.stdout) == (3, "1\n"), done.stderr
     assert done.stderr.endswith("] stopped\n")
 
@@ -320,12 +326,15 @@ def test_a_node_that_is_ready_takes_commands_of_the_program(tmp_path: Path) -> N
     addrs = [f"127.0.0.1:{free_port()}" for _ in "123"]
     running = [
         subprocess.Popen(
-            [sys.executable, "-c", FIRST, me, *addrs, str(tmp_path / me)], text=True,
+            [sys.executable, "-c", FIRST, me, *addrs, str(tmp_path / me)],
+            text=True,
             env={**os.environ, "PYTHONPATH": str(ROOT)},
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
         )
         for me in "123"
-    ]  # fmt: skip
+    ]
     try:
         said = [process.stdout.readline() for process in running if process.stdout is not None]
         counts = ["1\n", "2\n", "3\n"]

@@ -43,9 +43,11 @@ def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
 
     def run(lines: str) -> str:
         return subprocess.check_output(
-            ["bash", "-ec", with_ports(lines, ports)], cwd=tmp_path, text=True,
+            ["bash", "-ec", with_ports(lines, ports)],
+            cwd=tmp_path,
+            text=True,
             env={**os.environ, "PATH": path, "PYTHONPATH": str(ROOT)},
-        )  # fmt: skip
+        )
 
     save_all = (
         "for port in 5010 5020 5030; do redis-cli -p $port get x; redis-cli -p $port save; done"

@@ -46,9 +46,12 @@ def run(*words: str, cwd: Path) -> subprocess.CompletedProcess[str]:
     """Run the command to completion."""
     return subprocess.run(
         [sys.executable, "-m", "pyraft_fast", *words],
-        cwd=cwd, env={**os.environ, "PYTHONPATH": str(ROOT)},
-        capture_output=True, text=True, timeout=60,
-    )  # fmt: skip
+        cwd=cwd,
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
 
 
 def test_a_program_may_change_its_folder_while_a_node_runs(
@@ -241,9 +244,13 @@ def test_a_dump_that_cannot_be_written_ends_in_a_line(tmp_path: Path) -> None:
         ("| head -1", ""),
     ):
         done = subprocess.run(
-            f"{dump} {end}", shell=True, capture_output=True, text=True, timeout=60,
+            f"{dump} {end}",
+            shell=True,
+            capture_output=True,
+            text=True,
+            timeout=60,
             env={**os.environ, "PYTHONPATH": str(ROOT)},
-        )  # fmt: skip
+        )
         assert done.stderr == said
 
 
@@ -297,9 +304,10 @@ def test_any_text_goes_into_a_log_file(node: Node, tmp_path: Path) -> None:
         "node.run()\n"
     )
     node.start(
-        "-logfile", str(tmp_path / "log"),
+        "-logfile",
+        str(tmp_path / "log"),
         env={"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"},
-    )  # fmt: skip
+    )
     eventually(node.answers)
     with node.client() as client, pytest.raises(Exception, match="handler 'odd' failed"):
         client.execute_command("odd", b"\xff")

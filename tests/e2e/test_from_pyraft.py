@@ -166,9 +166,13 @@ def test_a_node_moves_into_pyrafts_folder_with_the_writes_since_the_snapshot(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     snapshot = pyrafts_folder(
-        tmp_path, entry(30, "rpush", "jobs", "a"), entry(31, "push", "jobs", "très\r\nlongue"),
-        entry(32, "gone"), entry(33, "shutdown"), entry(34, "set", "torn", "x" * 20)[:-9],
-    )  # fmt: skip
+        tmp_path,
+        entry(30, "rpush", "jobs", "a"),
+        entry(31, "push", "jobs", "très\r\nlongue"),
+        entry(32, "gone"),
+        entry(33, "shutdown"),
+        entry(34, "set", "torn", "x" * 20)[:-9],
+    )
     address = f"127.0.0.1:{free_port()}"
     for is_first in (True, False):  # the flag stays in the command line
         node = RaftNode("1", address, folder=tmp_path)

@@ -175,10 +175,20 @@ def test_metrics_follow_certificates_and_the_secret(node: Node, tmp_path: Path) 
     cert, key = authority.sign("node", days=(-1, 5))
     secret.write_text("the first secret of all")
     node.start(
-        "--http", f":{port}", "--cluster-secret-file", str(secret), "--tls-cluster",
-        "--tls-port", str(free_port()), "--tls-cert-file", cert, "--tls-key-file", key,
-        "--tls-ca-cert-file", str(authority.file),
-    )  # fmt: skip
+        "--http",
+        f":{port}",
+        "--cluster-secret-file",
+        str(secret),
+        "--tls-cluster",
+        "--tls-port",
+        str(free_port()),
+        "--tls-cert-file",
+        cert,
+        "--tls-key-file",
+        key,
+        "--tls-ca-cert-file",
+        str(authority.file),
+    )
 
     def shows(text: str, path: str = "/metrics") -> None:
         eventually(lambda: text in ask(port, path)[1], what=text)

@@ -111,10 +111,12 @@ def test_all_nodes_have_the_same_state_also_from_a_snapshot(shop: Cluster) -> No
         order, item = f"order {rng.randrange(50)}", rng.choice(["pen", "ink"])
         words = rng.choice(
             [
-                ["stock.put", item, 3], ["orders.add", order, item, 1, "red", "blue"],
-                ["orders.ship", order], ["orders.forget", order, 0.01],
+                ["stock.put", item, 3],
+                ["orders.add", order, item, 1, "red", "blue"],
+                ["orders.ship", order],
+                ["orders.forget", order, 0.01],
             ]
-        )  # fmt: skip
+        )
         try:
             client.execute_command(*words)
         except redis.ResponseError as error:

@@ -32,9 +32,7 @@ def limit(made: Cluster, room: int, policy: str) -> int:
     most = room + max(int(node.info("memory")["used_memory"]) for node in made.running())
     for node in made.running():
         with node.client() as client:
-            client.execute_command(
-                "CONFIG", "SET", "maxmemory", most, "maxmemory-policy", policy
-            )  # fmt: skip
+            client.execute_command("CONFIG", "SET", "maxmemory", most, "maxmemory-policy", policy)
     return most
 
 

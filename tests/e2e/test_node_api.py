@@ -50,9 +50,12 @@ def make(tmp_path: Path) -> Iterator[Maker]:
     made: list[RaftNode] = []
 
     def new(
-        nid: str = "1", ensemble: dict[str, str] | None = None, kind: type[RaftNode] = RaftNode,
-        port: int = 0, **settings: object,
-    ) -> RaftNode:  # fmt: skip
+        nid: str = "1",
+        ensemble: dict[str, str] | None = None,
+        kind: type[RaftNode] = RaftNode,
+        port: int = 0,
+        **settings: object,
+    ) -> RaftNode:
         settings.setdefault("folder", str(tmp_path / f"n{nid}"))
         addr = f"127.0.0.1:{port or port_with_room()}"
         made.append(kind(nid, addr, ensemble, **settings))  # type: ignore[arg-type]

@@ -150,9 +150,15 @@ def test_second_node_on_the_same_folder_is_one_line_and_status_1(node: Node) -> 
     node.start()
     eventually(node.answers)
     result = run(
-        *node.program, "-i", node.nid, "-a", f"127.0.0.1:{free_port()}",
-        "--dir", str(node.folder), cwd=node.folder.parent,
-    )  # fmt: skip
+        *node.program,
+        "-i",
+        node.nid,
+        "-a",
+        f"127.0.0.1:{free_port()}",
+        "--dir",
+        str(node.folder),
+        cwd=node.folder.parent,
+    )
     assert result.returncode == 1, result
     assert str(node.folder) in one_line(result.stderr)
     assert node.answers()

@@ -39,9 +39,12 @@ def start_caller(made: Cluster, key: str, env: dict[str, str]) -> subprocess.Pop
     path = os.pathsep.join([env.get("PYTHONPATH", str(ROOT)), str(Path(JOURNAL[0]).parent)])
     words = [sys.executable, "-c", CALLER, key, ",".join(node.addr for node in made.nodes)]
     return subprocess.Popen(
-        words, env=os.environ | {"PYTHONPATH": path}, cwd=made.nodes[0].folder,
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-    )  # fmt: skip
+        words,
+        env=os.environ | {"PYTHONPATH": path},
+        cwd=made.nodes[0].folder,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+    )
 
 
 def restart_all(made: Cluster, env: dict[str, str]) -> None:

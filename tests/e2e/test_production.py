@@ -66,9 +66,12 @@ def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
                 old.mset({"a": "1", "b": "2"})
             page = subprocess.Popen(
                 ["sh", "-ec", text],
-                cwd=tmp_path / "here", stdout=out, stderr=out, start_new_session=True,
+                cwd=tmp_path / "here",
+                stdout=out,
+                stderr=out,
+                start_new_session=True,
                 env={**os.environ, "PYTHONPATH": str(ROOT), "PATH": path},
-            )  # fmt: skip
+            )
             try:
                 assert page.wait(4 * WAIT_SECONDS) == 0, said.read_text()
                 look_at(tmp_path / "here", ports["5020"])
@@ -89,9 +92,12 @@ def run_the_cron_line(here: Path) -> None:
     assert "%" not in line, "cron ends the command there"
     next(here.glob("*.backup")).unlink()
     subprocess.run(
-        ["/bin/sh", "-c", line.replace("/path/to/this/folder", str(here))], cwd=here.parent,
-        env={"PATH": "/usr/bin:/bin", "HOME": str(here.parent)}, check=True, timeout=WAIT_SECONDS,
-    )  # fmt: skip
+        ["/bin/sh", "-c", line.replace("/path/to/this/folder", str(here))],
+        cwd=here.parent,
+        env={"PATH": "/usr/bin:/bin", "HOME": str(here.parent)},
+        check=True,
+        timeout=WAIT_SECONDS,
+    )
     assert len(list(here.glob("*.backup"))) == 1
 
 

@@ -76,9 +76,16 @@ def test_pysyncobj_89_a_port_is_bound_before_anybody_is_asked(lone: Node, tmp_pa
     for taken in (port, port + 1):
         with socket.create_server(("127.0.0.1", taken)):
             line = fails(
-                "-i", "2", "-a", f"127.0.0.1:{port}", "-e", lone.addr, "--dir", "d",
+                "-i",
+                "2",
+                "-a",
+                f"127.0.0.1:{port}",
+                "-e",
+                lone.addr,
+                "--dir",
+                "d",
                 folder=tmp_path,
-            )  # fmt: skip
+            )
         assert str(taken) in line
     assert peers(lone) == {}
     assert voters(lone) == "1"

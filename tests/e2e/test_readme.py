@@ -41,9 +41,13 @@ def test_three_daemons_form_a_cluster_and_take_a_benchmark(tmp_path: Path) -> No
     path = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
     with subprocess.Popen(
         ["bash", "-ec", "\n".join([*starts, "read", benchmark, stop, "wait"])],
-        cwd=tmp_path, env={**os.environ, "PATH": path}, text=True, start_new_session=True,
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-    ) as shell:  # fmt: skip
+        cwd=tmp_path,
+        env={**os.environ, "PATH": path},
+        text=True,
+        start_new_session=True,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+    ) as shell:
         try:
             with connect(ports["5010"]) as client:
                 eventually(lambda: str(client.info("raft")["raft_voters"]).count(":") == 3)

@@ -114,18 +114,30 @@ class Secured:
             cert, key = self.authority.sign(f"node{node.nid}")
             others = ",".join(f"{o.nid}/{o.addr}" for o in nodes if o is not node)
             node.start(
-                "-e", others, "--tls-cluster", "--tls-port", str(port), "--tls-cert-file", cert,
-                "--tls-key-file", key, "--tls-ca-cert-file", str(self.authority.file), *PATIENT,
-            )  # fmt: skip
+                "-e",
+                others,
+                "--tls-cluster",
+                "--tls-port",
+                str(port),
+                "--tls-cert-file",
+                cert,
+                "--tls-key-file",
+                key,
+                "--tls-ca-cert-file",
+                str(self.authority.file),
+                *PATIENT,
+            )
         self.cluster.wait_ready()
 
     def files(self, name: str) -> dict[str, Any]:
         """The TLS options for redis-py."""
         cert, key = self.authority.sign(name)
         return {
-            "ssl": True, "ssl_ca_certs": str(self.authority.file), "ssl_certfile": cert,
+            "ssl": True,
+            "ssl_ca_certs": str(self.authority.file),
+            "ssl_certfile": cert,
             "ssl_keyfile": key,
-        }  # fmt: skip
+        }
 
 
 @pytest.fixture(scope="module")
@@ -194,8 +206,11 @@ def serial(port: int, files: dict[str, Any]) -> str:
     )  # fmt: skip
     shown = subprocess.run(
         ["openssl", "x509", "-noout", "-serial"],
-        input=found.stdout, capture_output=True, check=True, text=True,
-    )  # fmt: skip
+        input=found.stdout,
+        capture_output=True,
+        check=True,
+        text=True,
+    )
     return shown.stdout
 
 
@@ -222,9 +237,15 @@ def test_a_node_can_serve_tls_clients_only(node: Node, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     cert, key = authority.sign("node")
     node.start(
-        "--tls-port", str(node.port), "--tls-cert-file", cert, "--tls-key-file", key,
-        "--tls-auth-clients", "no",
-    )  # fmt: skip
+        "--tls-port",
+        str(node.port),
+        "--tls-cert-file",
+        cert,
+        "--tls-key-file",
+        key,
+        "--tls-auth-clients",
+        "no",
+    )
     files = {"ssl": True, "ssl_ca_certs": str(authority.file)}
     with connect(node.port, **files) as client:
         eventually(client.ping, what=node.text)

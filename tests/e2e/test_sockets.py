@@ -26,9 +26,15 @@ def dial(request, node, tmp_path):
     cert, key = authority.sign("node")
     node.program = ["-c", WITH_SIGPIPE]
     node.start(
-        "--tls-port", str(port), "--tls-cert-file", cert, "--tls-key-file", key,
-        "--tls-auth-clients", "no",
-    )  # fmt: skip
+        "--tls-port",
+        str(port),
+        "--tls-cert-file",
+        cert,
+        "--tls-key-file",
+        key,
+        "--tls-auth-clients",
+        "no",
+    )
     eventually(lambda: node.client().set("key", VALUE), what=node.text)
     context, is_tls = authority.context(), request.param == "tls"
 

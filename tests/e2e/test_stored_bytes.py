@@ -67,9 +67,14 @@ def case(seed: int) -> list[str]:
 
 def converted(cases: list[list[str]], environment: dict[str, str]) -> list[str]:
     done = subprocess.run(
-        [sys.executable, "-c", PROGRAM], input=json.dumps(cases), capture_output=True, text=True,
-        env=os.environ | environment | {"PYTHONHASHSEED": "1"}, cwd="/", check=False,
-    )  # fmt: skip
+        [sys.executable, "-c", PROGRAM],
+        input=json.dumps(cases),
+        capture_output=True,
+        text=True,
+        env=os.environ | environment | {"PYTHONHASHSEED": "1"},
+        cwd="/",
+        check=False,
+    )
     assert not done.returncode, (cases[len(done.stdout.splitlines())], done.stderr[-1000:])
     return OFFSET.sub("", done.stdout).splitlines()
 

@@ -71,9 +71,12 @@ def test_a_project_passes_its_own_tests_without_the_variable(
 ) -> None:
     folder = shutil.copytree(EXAMPLES / project, tmp_path / project)
     done = subprocess.run(
-        [sys.executable, *command.split()], cwd=folder, env=ENVIRONMENT, capture_output=True,
+        [sys.executable, *command.split()],
+        cwd=folder,
+        env=ENVIRONMENT,
+        capture_output=True,
         text=True,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     assert " passed" in done.stdout or "Ran 2 tests" in done.stderr
 

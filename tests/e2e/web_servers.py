@@ -46,10 +46,14 @@ class WebServer:
         flags = f"-i {self.nid} -a 127.0.0.1:{self.node_port} --dir n{self.nid} {flags}"
         with self.output.open("ab") as out:
             self.process = subprocess.Popen(
-                [sys.executable, *self.command], cwd=self.folder, stdout=out, stderr=out,
-                stdin=subprocess.DEVNULL, start_new_session=True,
+                [sys.executable, *self.command],
+                cwd=self.folder,
+                stdout=out,
+                stderr=out,
+                stdin=subprocess.DEVNULL,
+                start_new_session=True,
                 env={**ENVIRONMENT, "NODE": flags, "HOME": str(self.folder)},
-            )  # fmt: skip
+            )
 
     def ask(self, method: str, path: str, body: Any = None, token: str = "") -> tuple[int, Any]:
         """Send a form if `body` is a string, and otherwise JSON."""

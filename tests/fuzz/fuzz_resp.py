@@ -25,8 +25,11 @@ from tests.support.twins import resp_twin
 
 # Small bounds, so that random numbers lie on both sides of them.
 REQUEST_LIMITS = {
-    "bulk_bytes_max": 40, "argc_max": 12, "inline_bytes_max": 48, "command_bytes_max": 60,
-}  # fmt: skip
+    "bulk_bytes_max": 40,
+    "argc_max": 12,
+    "inline_bytes_max": 48,
+    "command_bytes_max": 60,
+}
 REPLY_LIMITS = {"bulk_bytes_max": 40, "items_max": 12, "line_bytes_max": 48}
 PIECES = (
     b"*", b"$", b"\r\n", b"\n", b"\r", b"*1\r\n", b"*2\r\n", b"*0\r\n", b"*-1\r\n", b"$-1\r\n",

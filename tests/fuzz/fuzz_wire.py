@@ -61,9 +61,21 @@ def random_message(rng: Random) -> Message:
         entries = []
     rest = [number(rng) for _ in range(4)]
     return Message(
-        kind, "1", "2", term, index, log_term, rest[0], rng.random() < 0.5, rest[1], rest[2],
-        rest[3], entries, 7, number(rng),
-    )  # fmt: skip
+        kind,
+        "1",
+        "2",
+        term,
+        index,
+        log_term,
+        rest[0],
+        rng.random() < 0.5,
+        rest[1],
+        rest[2],
+        rest[3],
+        entries,
+        7,
+        number(rng),
+    )
 
 
 def numbers_of(message: Message) -> list[int]:

@@ -40,9 +40,14 @@ def outcomes(suite, port, folder):
     command = [PYTHON, "-m", "pytest", "-o", "addopts=", "-k", selection, f"--junitxml={report}"]
     with (folder / "output.txt").open("w") as output:
         subprocess.run(
-            [*command, "tests"], cwd=source, env=variables, stdout=output, stderr=output,
-            check=False, start_new_session=True,
-        )  # fmt: skip
+            [*command, "tests"],
+            cwd=source,
+            env=variables,
+            stdout=output,
+            stderr=output,
+            check=False,
+            start_new_session=True,
+        )
     return {
         f"{case.get('classname')}.{case.get('name')}": case[0].tag if len(case) else "passed"
         for case in ElementTree.parse(report).iter("testcase")

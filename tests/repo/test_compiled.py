@@ -31,9 +31,14 @@ SEEDS: Final = 40 if IS_LONG else 2
 def run(*words: str, **more: str) -> subprocess.CompletedProcess[str]:
     env = {**os.environ, tests.SOURCES: "0", **more}
     return subprocess.run(
-        [sys.executable, *words], cwd=ROOT, env=env, capture_output=True, text=True, timeout=1200,
+        [sys.executable, *words],
+        cwd=ROOT,
+        env=env,
+        capture_output=True,
+        text=True,
+        timeout=1200,
         errors="backslashreplace",
-    )  # fmt: skip
+    )
 
 
 def test_nodes_run_what_is_compiled() -> None:

@@ -36,9 +36,10 @@ def test_the_script_makes_certificates_that_are_accepted(tmp_path: Path) -> None
             ["sh", "certificates.sh", *names], cwd=tmp_path, check=True, capture_output=True
         )
     files: dict[str, Any] = {
-        "tls_cert_file": tmp_path / "127.0.0.1.crt", "tls_key_file": tmp_path / "127.0.0.1.key",
+        "tls_cert_file": tmp_path / "127.0.0.1.crt",
+        "tls_key_file": tmp_path / "127.0.0.1.key",
         "tls_ca_cert_file": tmp_path / "ca.crt",
-    }  # fmt: skip
+    }
     check_files(Settings("1", "127.0.0.1:5010", tls_cluster=True, tls_port=5010, **files))
     for host in ("127.0.0.1", "db1.example"):
         server = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=tmp_path / "ca.crt")

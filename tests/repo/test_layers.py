@@ -123,17 +123,25 @@ CORE_STDLIB = {
 # listed with the reason.
 BACKWARDS: dict[str, tuple[set[str], str]] = {
     "_server.clients.connection": (
-        {"_server.clients.buffer_limits", "_server.clients.client_memory", "_server.clients.front",
-         "_server.clients.subscriptions"},
+        {
+            "_server.clients.buffer_limits",
+            "_server.clients.client_memory",
+            "_server.clients.front",
+            "_server.clients.subscriptions",
+        },
         "they work on the whole connection, so a protocol would repeat all its fields",
     ),
     "_commands.state.store": (
-        {"_commands.state.databases", "_commands.state.field_expiry", "_commands.state.repairs",
-         "_commands.state.scans"},
+        {
+            "_commands.state.databases",
+            "_commands.state.field_expiry",
+            "_commands.state.repairs",
+            "_commands.state.scans",
+        },
         "they are parts of a store that use most of it, and stores can reach each other",
     ),
     "_commands.state.databases": ({"_commands.state.repairs"}, "it uses whole stores too"),
-}  # fmt: skip
+}
 
 
 ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "shard", "stage", "writes"}

@@ -34,8 +34,11 @@ def parcels(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
     source = work / "source"
     tracked = subprocess.run(
         ["git", "ls-files", "-co", "--exclude-standard"],
-        cwd=ROOT, check=True, capture_output=True, text=True,
-    ).stdout.split("\n")  # fmt: skip
+        cwd=ROOT,
+        check=True,
+        capture_output=True,
+        text=True,
+    ).stdout.split("\n")
     for name in filter(None, tracked):
         if (ROOT / name).is_file():
             (source / name).parent.mkdir(parents=True, exist_ok=True)
@@ -131,8 +134,12 @@ def test_wheel_installs_and_serves_from_outside_the_tree(
     subprocess.run([*install, str(parcels[1])], check=True, cwd=tmp_path, env=env)
     shown = subprocess.run(
         [home / "bin" / "pyraft-fast", "--version"],
-        check=True, capture_output=True, text=True, cwd=tmp_path, env=env,
-    ).stdout  # fmt: skip
+        check=True,
+        capture_output=True,
+        text=True,
+        cwd=tmp_path,
+        env=env,
+    ).stdout
     assert shown == f"pyraft-fast {VERSION}\n"
     code = (
         "import sys; from pyraft_fast import RaftNode\n"
@@ -144,6 +151,11 @@ def test_wheel_installs_and_serves_from_outside_the_tree(
 
     done = subprocess.run(
         [python, "-c", code, f"127.0.0.1:{free_port()}"],
-        check=True, capture_output=True, text=True, cwd=tmp_path, env=env, timeout=60,
-    )  # fmt: skip
+        check=True,
+        capture_output=True,
+        text=True,
+        cwd=tmp_path,
+        env=env,
+        timeout=60,
+    )
     assert done.stdout == "True value\n", done

@@ -75,10 +75,12 @@ class Archive:
         )
         effects = Counter(tuple(map(str, words[:3])) for words in calls)
         wrong = [
-            (words, listed[words], effects[words]) for words in {*listed, *effects}
-            if words[0] in LISTED and not effects[words] <= listed[words] <= max(effects[words], 1)
+            (words, listed[words], effects[words])
+            for words in {*listed, *effects}
+            if words[0] in LISTED
+            and not effects[words] <= listed[words] <= max(effects[words], 1)
             and words[1] not in ("brief", "verdicts")
-        ]  # fmt: skip
+        ]
         require(not wrong, "the log lists each write once", wrong)
 
     def _restore(self, folder: str, index: int, machine: Any) -> dict[Any, Any]:

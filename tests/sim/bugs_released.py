@@ -102,7 +102,7 @@ RELEASED: Final[list[Bug]] = [
         "full-node-takes-the-lead",
         "priority gives the leadership to a node that refuses writes",
         ("_raft.transfer:is_fit", " and said.takes_writes", ""),
-        ("_raft.transfer:_rank", "raft.fitness.get(nid, UNREPORTED).takes_writes, ", ""),
+        ("_raft.transfer:_rank", "raft.fitness.get(nid, UNREPORTED).takes_writes,", ""),
         (
             "_raft.placement:Placement.on_heartbeat_due",
             "NOBODY if is_unfit else raft.config.priority",

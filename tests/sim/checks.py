@@ -222,8 +222,12 @@ class Checks:
         require(
             2 * len(holders) > len(voters),
             "committed means on the disks of a majority",
-            raft.nid, index, term, holders, [member.nid for member in voters],
-        )  # fmt: skip
+            raft.nid,
+            index,
+            term,
+            holders,
+            [member.nid for member in voters],
+        )
 
     @loud
     def sending(self, raft: CheckedRaft, message: Message) -> None:
@@ -237,8 +241,11 @@ class Checks:
         durable = self.durable[raft.incarnation].vote
         require(
             durable[0] > message.term or durable == (message.term, candidate),
-            "a vote is on disk before it is given", raft.nid, message, durable,
-        )  # fmt: skip
+            "a vote is on disk before it is given",
+            raft.nid,
+            message,
+            durable,
+        )
 
     @loud
     def telling_time(self, raft: CheckedRaft, message: Message) -> None:
@@ -294,8 +301,11 @@ class Checks:
         term = durable.vote[0]
         require(
             term > message.term or (term == message.term and durable.term_at(message.index) >= 0),
-            "acknowledged entries and terms are on disk", raft.nid, message, durable.vote,
-        )  # fmt: skip
+            "acknowledged entries and terms are on disk",
+            raft.nid,
+            message,
+            durable.vote,
+        )
 
     # The log on disk
 
@@ -311,10 +321,13 @@ class Checks:
         if known is not None:
             require(
                 known.explains(wal.first, terms, vote),
-                "nothing synced is lost over a crash", recovered.identity.nid,
-                (wal.first, terms, vote), (known.first, known.terms, known.vote),
-                known.pending, known.begun,
-            )  # fmt: skip
+                "nothing synced is lost over a crash",
+                recovered.identity.nid,
+                (wal.first, terms, vote),
+                (known.first, known.terms, known.vote),
+                known.pending,
+                known.begun,
+            )
         durable = self.durable[incarnation] = Durable()
         durable.first, durable.terms, durable.vote = wal.first, terms, vote
         self.simulation.incarnations[incarnation] = recovered.identity.nid
@@ -334,8 +347,10 @@ class Checks:
             known = self.rules.committed.get(head.index)
             require(
                 known is not None and known.record == bytes(record),
-                "applied entries are the committed ones", applier._host.nid, head,
-            )  # fmt: skip
+                "applied entries are the committed ones",
+                applier._host.nid,
+                head,
+            )
 
     @loud
     def applied(self, applier: Any, record: Any, took_effect: bool) -> None:
@@ -371,9 +386,13 @@ class Checks:
                 self.versions.setdefault(key, []).append((head.index, values.get(key)))
         else:
             require(
-                known == state, "the same state on every node",
-                applier._host.nid, head.index, known, state,
-            )  # fmt: skip
+                known == state,
+                "the same state on every node",
+                applier._host.nid,
+                head.index,
+                known,
+                state,
+            )
 
     def _note_ledger(self, level: int, record: Any, commands: list[Any]) -> None:
         """Keep what `ledgers` must know of an entry, even if no client got its answers."""
@@ -393,14 +412,16 @@ class Checks:
         place = bisect_right(versions, index, key=lambda version: version[0])
         expected = versions[place - 1][1] if place else None
         shown = expected if expected is None else str(expected)
-        require(value == shown, "a read of the node's own state", str(pending.key), index, value,
-                shown)  # fmt: skip
+        require(
+            value == shown, "a read of the node's own state", str(pending.key), index, value, shown
+        )
         if pending.level.startswith("max-age:"):
             age = int(pending.level.split(":")[1]) / 1000 * AGE_SLACK
             place = bisect_right(self.commit_times, (pending.invoked - age, 1 << 62))
             floor = self.commit_times[max(place - 1, 0)][1]
-            require(index >= floor, "a bounded age", pending.machine.nid, index, floor,
-                    pending.level)  # fmt: skip
+            require(
+                index >= floor, "a bounded age", pending.machine.nid, index, floor, pending.level
+            )
 
     # Nodes
 

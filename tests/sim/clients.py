@@ -346,10 +346,16 @@ class Clients:
         if outcome is Outcome.OK and pending.kind == "set":
             value = None
         operation = Operation(
-            pending.key, pending.kind, pending.argument, pending.invoked, returned, outcome,
-            value, f"{name}@{pending.machine.nid}"
+            pending.key,
+            pending.kind,
+            pending.argument,
+            pending.invoked,
+            returned,
+            outcome,
+            value,
+            f"{name}@{pending.machine.nid}"
             + ("" if pending.level == LINEARIZABLE else f" ({pending.level})"),
-        )  # fmt: skip
+        )
         if pending.level in JUDGED:
             self.history.append(operation)
         self.results[outcome.value] = self.results.get(outcome.value, 0) + 1

@@ -41,9 +41,14 @@ POLL_SECONDS: Final = 0.02  # the same for a condition that sends commands
 SEGMENT_BYTES: Final = 64 * _limits.KIB  # the shipped size takes long to fill with zeros
 # Quick disks, and a network that takes 0.1 to 0.5 ms and loses nothing.
 SHAPE: Final = Shape(
-    disk_delay=(0.0002, 0.001), delay=0.0002, jitter=0.0001, answer_seconds=ANSWER_SECONDS,
-    chunk_bytes=_limits.SNAPSHOT_CHUNK_BYTES, read_bytes=64 * _limits.KIB, late_seconds=0.0001,
-)  # fmt: skip
+    disk_delay=(0.0002, 0.001),
+    delay=0.0002,
+    jitter=0.0001,
+    answer_seconds=ANSWER_SECONDS,
+    chunk_bytes=_limits.SNAPSHOT_CHUNK_BYTES,
+    read_bytes=64 * _limits.KIB,
+    late_seconds=0.0001,
+)
 
 T = TypeVar("T")
 

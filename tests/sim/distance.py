@@ -106,9 +106,10 @@ class Distance:
             require(is_replaced, "a connection that carries nothing is replaced")
         require(
             world.run(world.now + CATCH_UP_SECONDS, has_caught_up),
-            "a member whose link is faster than the writes catches up", far.nid,
+            "a member whose link is faster than the writes catches up",
+            far.nid,
             far.service and far.service.readiness.why_not(),
-        )  # fmt: skip
+        )
         transfers = count_transfers() - before
         allowed = 1 + is_stuck + simulation.checks.elections - elections
         require(transfers <= allowed, "a snapshot crosses a link once", transfers)

@@ -241,8 +241,9 @@ class Diverging:
         seconds = CALM_SECONDS if is_calm and is_live else WAIT_SECONDS + 2 * LONG_SECONDS
         require(
             world.run(world.now + seconds, self._is_repaired),
-            "nodes that differ serve the same data again", simulation.operator.why(),
-        )  # fmt: skip
+            "nodes that differ serve the same data again",
+            simulation.operator.why(),
+        )
         stopped = [one.fatal for one in members if one.fatal]
         require(not stopped, "no node stops for one difference", stopped)
         if is_calm:

@@ -222,8 +222,12 @@ class Line:
         if self.machine.simulation.faults.get("unexpected exception") and is_surprised(value):
             value = LOST
         is_error = isinstance(value, ReplyError)
-        require(not is_error or str(value).startswith(ERRORS), "an error a client may see",
-                self.machine.nid, value)  # fmt: skip
+        require(
+            not is_error or str(value).startswith(ERRORS),
+            "an error a client may see",
+            self.machine.nid,
+            value,
+        )
         if self.heard is not None and not self.waiting:
             self.heard(value)
         else:

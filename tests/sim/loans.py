@@ -56,8 +56,13 @@ class Loans:
             self._timing(raft, state.clock_ms)
         if raft.borrower.covers_commit(raft) and raft in self.holders():
             commit = self.checks.rules.commit
-            require(raft.log.commit >= commit, "a holder reads the newest commit",
-                    raft.nid, raft.log.commit, commit)  # fmt: skip
+            require(
+                raft.log.commit >= commit,
+                "a holder reads the newest commit",
+                raft.nid,
+                raft.log.commit,
+                commit,
+            )
 
     def received(self, raft: Raft, loan: Message, before_ms: int) -> None:
         """Check a loan that has moved the holder's end from `before_ms`."""
@@ -92,5 +97,11 @@ class Loans:
         for holder in self.holders():
             logged_ms = rules.committed[rules.commit].time_ms
             horizon_ms = holder.borrower.horizon_ms
-            require(clock_ms <= max(horizon_ms, logged_ms), "no read is past a loan's horizon",
-                    raft.nid, clock_ms, holder.nid, horizon_ms)  # fmt: skip
+            require(
+                clock_ms <= max(horizon_ms, logged_ms),
+                "no read is past a loan's horizon",
+                raft.nid,
+                clock_ms,
+                holder.nid,
+                horizon_ms,
+            )

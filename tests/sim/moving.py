@@ -95,8 +95,12 @@ class Moving:
             came = self.arrived.get((raft.incarnation, leader))
             require(
                 came is None or raft.ticks - came >= raft.config.election_ticks_min,
-                "a partial message delays an election", raft.nid, leader, raft.ticks, came,
-            )  # fmt: skip
+                "a partial message delays an election",
+                raft.nid,
+                leader,
+                raft.ticks,
+                came,
+            )
 
     def _stepped_down(self, raft: Raft, answers: dict[int, int]) -> None:
         """Check that no majority showed signs of life in the last half of an election timeout."""
@@ -111,5 +115,9 @@ class Moving:
         ]
         require(
             2 * len(there) <= len(voters),
-            "a leader that hears a majority leads on", raft.nid, raft.term, raft.ticks, there,
-        )  # fmt: skip
+            "a leader that hears a majority leads on",
+            raft.nid,
+            raft.term,
+            raft.ticks,
+            there,
+        )

@@ -164,10 +164,14 @@ class Simulation:
     def _make_way(self) -> Way:
         rng, shape = self.world.random, self.shape
         return Way(
-            False, shape.loss, shape.repeat, shape.overtake,
-            shape.delay * rng.uniform(0.5, 1.5), shape.jitter * rng.uniform(0.5, 1.5),
+            False,
+            shape.loss,
+            shape.repeat,
+            shape.overtake,
+            shape.delay * rng.uniform(0.5, 1.5),
+            shape.jitter * rng.uniform(0.5, 1.5),
             shape.speed and shape.speed * rng.uniform(0.7, 1.5),
-        )  # fmt: skip
+        )
 
     def new_machine(self) -> Machine:
         """A machine with an empty disk."""
@@ -194,9 +198,13 @@ class Simulation:
         entry = founding_entry(Membership(CLUSTER, tuple(members)), EPOCH_MS)
         for machine in self.machines.values():
             wal, _ = Wal.open(
-                machine.folder, machine.nid, cluster=CLUSTER, disk=machine.disk,
-                incarnation=incarnations[machine.nid], segment_bytes=self.shape.segment_bytes,
-            )  # fmt: skip
+                machine.folder,
+                machine.nid,
+                cluster=CLUSTER,
+                disk=machine.disk,
+                incarnation=incarnations[machine.nid],
+                segment_bytes=self.shape.segment_bytes,
+            )
             wal.append(HardState(1, "", 0), [entry.record])
             wal.close()
             machine.start()
@@ -273,12 +281,19 @@ class Simulation:
             faults[what] = faults.get(what, 0) + count
         operations = len(self.clients.history) + self.connections.answered
         return Report(
-            self.seed, self.world.now, self.world.steps, operations,
-            self.checks.elections, self.checks.rules.commit, len(self.machines),
-            self.world.hash, faults, dict(self.clients.results),
+            self.seed,
+            self.world.now,
+            self.world.steps,
+            operations,
+            self.checks.elections,
+            self.checks.rules.commit,
+            len(self.machines),
+            self.world.hash,
+            faults,
+            dict(self.clients.results),
             self.trace() if self.options.trace else [],
             self.shape.features - (features.FAULTS.keys() - faults.keys()),
-        )  # fmt: skip
+        )
 
     def later_start(self, machine: Machine) -> None:
         """Have the supervisor restart a stopped node after a delay."""
@@ -316,8 +331,9 @@ class Simulation:
             self.kinds.rest()  # they may outrun a snapshot of tiny chunks, and the log's short tail
         require(
             world.run(deadline, self.operator.is_settled),
-            "a leader and all members back in time after healing", self.operator.why(),
-        )  # fmt: skip
+            "a leader and all members back in time after healing",
+            self.operator.why(),
+        )
         self.clients.asking = False
         self.kinds.rest()  # a node that is far behind might never catch up with them
         world.run(
@@ -406,9 +422,12 @@ class Simulation:
             require(
                 other.service.shard.applier.index != first.service.shard.applier.index
                 or frozen(other.host.store.data) == frozen(first.host.store.data),
-                "the same data on every node", first.nid, other.nid,
-                first.host.store.data, other.host.store.data,
-            )  # fmt: skip
+                "the same data on every node",
+                first.nid,
+                other.nid,
+                first.host.store.data,
+                other.host.store.data,
+            )
 
 
 def frozen(data: dict[Any, Any]) -> dict[Any, Any]:

@@ -45,9 +45,13 @@ class Steps:
         self.moving.began(raft)
         known = self.checks.durable.get(raft.incarnation)
         term, vote = (0, "") if known is None else known.vote
-        require(raft.term > term or (raft.term, raft.vote) == (term, vote),
-                "a node that starts knows its vote",
-                raft.nid, (raft.term, raft.vote), (term, vote))  # fmt: skip
+        require(
+            raft.term > term or (raft.term, raft.vote) == (term, vote),
+            "a node that starts knows its vote",
+            raft.nid,
+            (raft.term, raft.vote),
+            (term, vote),
+        )
 
     def elected(self, raft: Raft) -> None:
         """Check that a majority's votes for a new leader are on disk (thesis section 3.4)."""
@@ -62,16 +66,25 @@ class Steps:
                 given.append(member.nid)
         require(
             2 * len(given) > len(voters),
-            "a leader has the votes of a majority", raft.nid, raft.term, given,
+            "a leader has the votes of a majority",
+            raft.nid,
+            raft.term,
+            given,
             [member.nid for member in voters],
-        )  # fmt: skip
+        )
 
     def counting(self, raft: Raft, index: int) -> None:
         """Check that a leader commits by counting only entries of its own term (section 3.6.2)."""
         if raft.role is Role.LEADER:
             term = raft.log.term(index)
-            require(term == raft.term, "only the own term is committed by counting",
-                    raft.nid, raft.term, index, term)  # fmt: skip
+            require(
+                term == raft.term,
+                "only the own term is committed by counting",
+                raft.nid,
+                raft.term,
+                index,
+                term,
+            )
 
     # Reads and leases
 
@@ -116,8 +129,13 @@ class Steps:
             for peer in raft.voting_peers
             if self.promise_ends.get((peer.incarnation, raft.nid, raft.term), 0.0) > self.now + left
         ]
-        require(left <= 0 or 2 * (len(allowing) + 1) > len(raft.voting_peers) + 1,
-                "a lease rests on promises", raft.nid, left, allowing)  # fmt: skip
+        require(
+            left <= 0 or 2 * (len(allowing) + 1) > len(raft.voting_peers) + 1,
+            "a lease rests on promises",
+            raft.nid,
+            left,
+            allowing,
+        )
 
     def leading(self, raft: Raft) -> None:
         """Check that a leader steps down after an election timeout without a majority (6.2)."""
@@ -133,8 +151,13 @@ class Steps:
             self.alone.pop(key, None)
             return
         since = self.alone.setdefault(key, raft.ticks)
-        require(raft.ticks - since <= raft.config.heartbeat_ticks,
-                "a leader that no majority answers steps down", raft.nid, key, answers)  # fmt: skip
+        require(
+            raft.ticks - since <= raft.config.heartbeat_ticks,
+            "a leader that no majority answers steps down",
+            raft.nid,
+            key,
+            answers,
+        )
 
     def ticked(self, raft: Raft, role: Role, leader: str) -> None:
         """Check a tick, given the node's previous role and leader."""
@@ -165,16 +188,27 @@ class Steps:
             or member.nid == nid
             or self.heard.get((member.incarnation, raft.nid, term), -1.0) >= since
         ]
-        require(2 * len(followed) > len(voters), "reads are confirmed by a majority",
-                raft.nid, term, context, by_lease, followed)  # fmt: skip
+        require(
+            2 * len(followed) > len(voters),
+            "reads are confirmed by a majority",
+            raft.nid,
+            term,
+            context,
+            by_lease,
+            followed,
+        )
 
     def telling_time(self, raft: Raft, clock_ms: int) -> None:
         """Check that a leader's published lease is not behind the time that it gives a follower."""
         child = self.checks.simulation.machines[raft.nid].child
         words = None if child is None else child.ring.posted()
-        require(not words or not words[2] or words[1] >= clock_ms,
-                "a lease does not show keys that another read saw expire",
-                raft.nid, words, clock_ms)  # fmt: skip
+        require(
+            not words or not words[2] or words[1] >= clock_ms,
+            "a lease does not show keys that another read saw expire",
+            raft.nid,
+            words,
+            clock_ms,
+        )
 
     def electing(self, raft: Raft) -> None:
         """Check that no lease of an earlier leader is running when `raft` is elected."""
@@ -182,8 +216,9 @@ class Steps:
             old = machine.raft
             if old is not None and old.is_leader and old.term < raft.term and old.voting_peers:
                 left_ms = old.lease.until_ms(old) - machine.clock.boottime(self.now) * 1000
-                require(left_ms <= 0, "no leader is elected during a lease",
-                        raft.nid, old.nid, left_ms)  # fmt: skip
+                require(
+                    left_ms <= 0, "no leader is elected during a lease", raft.nid, old.nid, left_ms
+                )
 
     def applied(self, nid: str, head: Header) -> None:
         """Check that other nodes' live leases cover an entry that clients of `nid` can now see."""
@@ -194,15 +229,25 @@ class Steps:
             words = None if machine.child is None else machine.child.ring.posted()
             if words is not None and words[2] >= SOLE_VOTER and machine.raft is not None:
                 known = (machine.raft.membership, machine.raft.committed_membership)
-                require(any(len(one.voters) == 1 for one in known),
-                        "only a sole voter reads without a clock", machine.nid)  # fmt: skip
+                require(
+                    any(len(one.voters) == 1 for one in known),
+                    "only a sole voter reads without a clock",
+                    machine.nid,
+                )
             if words is None or machine.nid == nid:  # this node compares its own lease and index
                 continue
             index, _, expiry = words
             until_ms = expiry if expiry >= SOLE_VOTER else expiry % HORIZON_UNIT
             steady_ms = machine.clock.boottime(self.now) * 1000
-            require(index >= head.index or steady_ms >= until_ms, "a lease that shows",
-                    machine.nid, words, steady_ms, nid, head.index)  # fmt: skip
+            require(
+                index >= head.index or steady_ms >= until_ms,
+                "a lease that shows",
+                machine.nid,
+                words,
+                steady_ms,
+                nid,
+                head.index,
+            )
 
     def promising(self, raft: Raft, vote: str, message: Message | None) -> None:
         """Check that a vote keeps the promise on which leases rely (section 6.4.1)."""
@@ -212,13 +257,26 @@ class Steps:
         if message is not None and (message.flag or message.kind == MessageKind.TIMEOUT_NOW):
             return
         age_ms = raft.ticks * raft.config.tick_ms
-        require(age_ms >= raft.config.lease_ms, "a restarted node waits before it votes",
-                raft.nid, raft.term, vote, age_ms)  # fmt: skip
+        require(
+            age_ms >= raft.config.lease_ms,
+            "a restarted node waits before it votes",
+            raft.nid,
+            raft.term,
+            vote,
+            age_ms,
+        )
         if not leader or leader in (vote, raft.nid):
             return
         kept = self._lease_seconds(self.promised_ms[raft.incarnation], leader)
-        require(self.now - when >= kept, "a promise to a leader is kept",
-                raft.nid, raft.term, vote, leader, self.now - when)  # fmt: skip
+        require(
+            self.now - when >= kept,
+            "a promise to a leader is kept",
+            raft.nid,
+            raft.term,
+            vote,
+            leader,
+            self.now - when,
+        )
 
     # Disks
 
@@ -238,11 +296,19 @@ class Steps:
         for machine in self.checks.simulation.machines.values():
             if machine.observes and not machine.was_promoted:
                 member = raft.membership.get(machine.nid)
-                require(member is None or member.role == OBSERVER, "an observer has no vote",
-                        raft.nid, member)  # fmt: skip
+                require(
+                    member is None or member.role == OBSERVER,
+                    "an observer has no vote",
+                    raft.nid,
+                    member,
+                )
                 is_it = machine.nid == raft.nid
-                require(not is_it or raft.role in (Role.FOLLOWER, Role.REMOVED),
-                        "an observer follows", raft.nid, raft.role)  # fmt: skip
+                require(
+                    not is_it or raft.role in (Role.FOLLOWER, Role.REMOVED),
+                    "an observer follows",
+                    raft.nid,
+                    raft.role,
+                )
 
     def left(self, raft: Raft, before: Membership, after: Membership) -> None:
         """Check that a member is removed unasked only if the rest could survive another failure."""
@@ -254,12 +320,12 @@ class Steps:
         answers = self.answers.get((raft.incarnation, raft.term), {})
         since = raft.ticks - raft.config.election_ticks_max
         there = [
-            m.nid for m in voters
+            m.nid
+            for m in voters
             if m.incarnation == raft.incarnation or answers.get(m.incarnation, -1) >= since
-        ]  # fmt: skip
+        ]
         is_safe = len(voters) >= 3 and len(there) > len(voters) // 2 + 1
-        require(is_safe, "a removal leaves a majority and one more",
-                raft.nid, gone, voters, there)  # fmt: skip
+        require(is_safe, "a removal leaves a majority and one more", raft.nid, gone, voters, there)
 
     def _held(self, raft: Raft, nid: str, incarnation: int, index: int) -> None:
         durable = self.checks.durable.get(incarnation)
@@ -269,8 +335,7 @@ class Steps:
         if incarnation in self.checks.of_the_past:
             return  # a leader that counted it finds out on the next contact
         held = durable.term_at(index)
-        require(held in (0, term), "counted entries are on disk",
-                raft.nid, nid, index, term, held)  # fmt: skip
+        require(held in (0, term), "counted entries are on disk", raft.nid, nid, index, term, held)
 
     def asking(self, message: Message) -> None:
         """Record the last log position that a candidate reports."""
@@ -283,5 +348,12 @@ class Steps:
         asked = self.asked.get((candidate, raft.known.get(candidate, 0), term))
         if asked is not None and log.last >= log.first:
             mine = (log.last_term, log.last)
-            require(asked >= mine, "a vote goes to a log as complete",
-                    raft.nid, term, candidate, asked, mine)  # fmt: skip
+            require(
+                asked >= mine,
+                "a vote goes to a log as complete",
+                raft.nid,
+                term,
+                candidate,
+                asked,
+                mine,
+            )

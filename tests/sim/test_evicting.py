@@ -46,9 +46,7 @@ def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.Monk
     monkeypatch.setattr(Footprint, "used_bytes", lambda self: 980)
     for seed in range(1, SEEDS + 1):
         simulation = Simulation(seed, Options(nodes=3, kinds=()))
-        simulation.shape = replace(
-            simulation.shape, memory_bytes=1000, eviction="volatile-random"
-        )  # fmt: skip
+        simulation.shape = replace(simulation.shape, memory_bytes=1000, eviction="volatile-random")
         write(simulation, Random(seed))
         simulation.run()
     assert len(chosen) > 20 * SEEDS

@@ -50,8 +50,10 @@ VALUES = {
     "drop": {"quit": None}, "formless": [1, object], "formless map": {"k": object},
 }  # fmt: skip
 ERRORS: dict[str, BaseException] = {
-    "raft": TryAgain("not now"), "value": ValueError("no such value"), "exit": SystemExit(3),
-}  # fmt: skip
+    "raft": TryAgain("not now"),
+    "value": ValueError("no such value"),
+    "exit": SystemExit(3),
+}
 OUTCOMES = [*(name for name in VALUES if name not in ("bye", "drop")), *ERRORS]
 # name: the command's kind, and how many words it takes
 TABLE = {
@@ -223,9 +225,17 @@ class World:
         )
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
-            known={}, find=self.find, logged={}, noted={}, version=0, find_logged=self.find_logged,
-            stopwatch=Stopwatch(), unknown=CommandStats(), executor=Executor(), command_stats={},
-        )  # fmt: skip
+            known={},
+            find=self.find,
+            logged={},
+            noted={},
+            version=0,
+            find_logged=self.find_logged,
+            stopwatch=Stopwatch(),
+            unknown=CommandStats(),
+            executor=Executor(),
+            command_stats={},
+        )
         track: Any = SimpleNamespace(every=0, index=0)
         self.applier = Applier(
             self.host, table, self.proposer, gate, self.dirty, self.noted("members"), track

@@ -34,8 +34,12 @@ class ListLike:
         return iter(self.items)
 
 
-EDGES = [sign * 2**bits + step for bits in (5, 7, 8, 15, 16, 31, 32, 63, 64)
-         for sign in (1, -1) for step in (-1, 0)]  # fmt: skip
+EDGES = [
+    sign * 2**bits + step
+    for bits in (5, 7, 8, 15, 16, 31, 32, 63, 64)
+    for sign in (1, -1)
+    for step in (-1, 0)
+]
 ODD = [
     None, True, False, 0.1, -0.0, float("nan"), float("inf"), Number.SEVEN, "é€", "\ud800", (1,),
     bytearray(b"a"), memoryview(b"a"), {1}, 1j, msgpack.Timestamp(1), msgpack.ExtType(1, b"a"),

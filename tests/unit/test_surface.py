@@ -206,8 +206,10 @@ def test_arguments_keep_their_names(path: str) -> None:
 def test_arguments_have_the_defaults_of_pyraft() -> None:
     node = inspect.signature(RaftNode).parameters
     assert [node[name].default for name in ("peer", "worker", "overwrite_peer")] == [
-        False, None, False,
-    ]  # fmt: skip
+        False,
+        None,
+        False,
+    ]
     proposed = inspect.signature(RaftNode.propose).parameters
     assert (proposed["worker_offset"].default, proposed["async_run"].default) == (0, False)
     assert inspect.signature(common.Future.get).parameters["timeout"].default is None
@@ -315,8 +317,10 @@ def test_an_invalid_raft_log_max_is_refused(node: RaftNode, value: str) -> None:
 
 def test_other_constants_have_pyrafts_values() -> None:
     assert (common.CONF_LOG_FILE_MAX, common.CONF_VOTING_TIME, common.CONF_PING_TIMEOUT) == (
-        10_000, 1.0, 5,
-    )  # fmt: skip
+        10_000,
+        1.0,
+        5,
+    )
 
 
 def test_importing_configures_no_logging_and_loads_no_client_library() -> None:
@@ -403,7 +407,9 @@ def test_a_typed_program_is_accepted_by_a_strict_type_checker(tmp_path: Path) ->
 def test_runnable_modules_print_their_help(module: str) -> None:
     done = subprocess.run(
         [sys.executable, "-m", f"pyraft_fast.{module}", "--help"],
-        capture_output=True, text=True, timeout=60,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     assert done.returncode == 0, done.stderr
     assert "-a" in done.stdout

@@ -61,7 +61,12 @@ class Denials:
 def _shown(entry: DenialEntry, now: float) -> Map:
     about, where, name, user = entry.what
     fields: dict[str, Any] = {
-        "count": entry.count, "reason": REASONS[about], "context": where, "object": name,
-        "username": user, "age-seconds": round(now - entry.at, 3), "client-info": entry.client,
-    }  # fmt: skip
+        "count": entry.count,
+        "reason": REASONS[about],
+        "context": where,
+        "object": name,
+        "username": user,
+        "age-seconds": round(now - entry.at, 3),
+        "client-info": entry.client,
+    }
     return Map(fields)

@@ -101,17 +101,25 @@ def run_as(context: Context, words: Words, wrapper: str, user: User | None) -> o
 
 
 @COMMANDS.write(
-    "RAFT.AS user command script numkeys [key ...] [arg ...]", "0.2.0",
-    "Runs a script with the permissions of a user.", level=2, grows=of_wrapped(WRAPPED_AT),
-    access="RW", acl=ADMIN, runs_script=True,
-)  # fmt: skip
+    "RAFT.AS user command script numkeys [key ...] [arg ...]",
+    "0.2.0",
+    "Runs a script with the permissions of a user.",
+    level=2,
+    grows=of_wrapped(WRAPPED_AT),
+    access="RW",
+    acl=ADMIN,
+    runs_script=True,
+)
 def do_as(context: Context, words: Words) -> object:
     return run_as(context, words, AS, _user_of(context, str(words[1])))
 
 
 @COMMANDS.read(
-    "RAFT.AS_RO user command script numkeys [key ...] [arg ...]", "0.2.0",
-    "Runs a script that only reads with the permissions of a user.", acl=ADMIN, runs_script=True,
-)  # fmt: skip
+    "RAFT.AS_RO user command script numkeys [key ...] [arg ...]",
+    "0.2.0",
+    "Runs a script that only reads with the permissions of a user.",
+    acl=ADMIN,
+    runs_script=True,
+)
 def do_as_ro(context: Context, words: Words) -> object:
     return run_as(context, words, AS_READER, _user_of(context, str(words[1])))

@@ -199,9 +199,14 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.local(
-    "CLUSTER subcommand [argument ...]", "3.0.0", "The group as one Redis Cluster shard.", acl="",
-    leaderless=True, inline=True, subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "CLUSTER subcommand [argument ...]",
+    "3.0.0",
+    "The group as one Redis Cluster shard.",
+    acl="",
+    leaderless=True,
+    inline=True,
+    subcommands=SUBCOMMANDS,
+)
 def do_cluster(node: AdminHost, words: Words) -> object:
     return COMMANDS["cluster"].subcommand_in(words).function(node, words)
 

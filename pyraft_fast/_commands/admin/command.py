@@ -65,10 +65,15 @@ def _flags(spec: CommandSpec, whole: CommandSpec) -> list[Status]:
 def describe(spec: CommandSpec) -> list[object]:
     """Describe a command and its subcommands for COMMAND INFO."""
     return [
-        spec.name, spec.arity, _flags(spec, SPECS.get(spec.parent, spec)), *spec.keys[:3],
-        [Status(f"@{category}") for category in sorted(spec.categories)], [], key_specs(spec),
+        spec.name,
+        spec.arity,
+        _flags(spec, SPECS.get(spec.parent, spec)),
+        *spec.keys[:3],
+        [Status(f"@{category}") for category in sorted(spec.categories)],
+        [],
+        key_specs(spec),
         [describe(subcommand) for subcommand in spec.subcommands.values()],
-    ]  # fmt: skip
+    ]
 
 
 def _argument(word: str) -> dict[str, object] | None:
@@ -118,9 +123,11 @@ def _complexity(spec: CommandSpec) -> str:
 def document(spec: CommandSpec) -> Map:
     """One command's value in COMMAND DOCS."""
     fields: dict[str, Any] = {
-        "summary": spec.summary, "since": spec.since, "group": spec.group,
+        "summary": spec.summary,
+        "since": spec.since,
+        "group": spec.group,
         "complexity": _complexity(spec),
-    }  # fmt: skip
+    }
     arguments: list[Map] = []
     for word in pieces(spec.syntax):
         argument = _argument(word)
@@ -199,9 +206,14 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.local(
-    "COMMAND [subcommand] [argument ...]", "2.8.13", "Describes the commands.", acl="connection",
-    harmless=True, inline=True, subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "COMMAND [subcommand] [argument ...]",
+    "2.8.13",
+    "Describes the commands.",
+    acl="connection",
+    harmless=True,
+    inline=True,
+    subcommands=SUBCOMMANDS,
+)
 def do_command(node: AdminHost, words: Words) -> object:
     if len(words) == 1:
         return _info(node, words)

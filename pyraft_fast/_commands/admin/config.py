@@ -58,9 +58,13 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.local(
-    "CONFIG <GET|SET|RESETSTAT> [argument ...]", "2.0.0", "Reads or changes settings.", acl="",
-    leaderless=True, subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "CONFIG <GET|SET|RESETSTAT> [argument ...]",
+    "2.0.0",
+    "Reads or changes settings.",
+    acl="",
+    leaderless=True,
+    subcommands=SUBCOMMANDS,
+)
 def do_config(node: AdminHost, words: Words) -> Reply | Future:
     COMMANDS["config"].subcommand_in(words)  # checks the name and the number of words
     name = option(words[1])

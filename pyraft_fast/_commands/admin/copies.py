@@ -55,14 +55,21 @@ class CopyRequest:
 
 
 @COMMANDS.local(
-    "WAITAOF numlocal numreplicas timeout", "7.2.0",
-    "Counts the nodes that have synced all acknowledged writes.", level=4, acl="connection",
-    inline=True, gives_way=True,
-)  # fmt: skip
-@COMMANDS.local(
-    "WAIT numreplicas timeout", "3.0.0",
-    "Counts the other nodes that have all acknowledged writes.", acl="connection", inline=True,
+    "WAITAOF numlocal numreplicas timeout",
+    "7.2.0",
+    "Counts the nodes that have synced all acknowledged writes.",
+    level=4,
+    acl="connection",
+    inline=True,
     gives_way=True,
-)  # fmt: skip
+)
+@COMMANDS.local(
+    "WAIT numreplicas timeout",
+    "3.0.0",
+    "Counts the other nodes that have all acknowledged writes.",
+    acl="connection",
+    inline=True,
+    gives_way=True,
+)
 def do_wait(node: AdminHost, words: Words) -> int | list[int]:
     return CopyRequest(node, words).reply()

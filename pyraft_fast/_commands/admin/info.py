@@ -108,9 +108,13 @@ Fields = Sequence[tuple[str, object]]  # the names and values of a section
 
 
 @COMMANDS.local(
-    "INFO [section ...]", "1.0.0", "Returns this node's state and statistics.", acl="dangerous",
-    harmless=True, inline=True,
-)  # fmt: skip
+    "INFO [section ...]",
+    "1.0.0",
+    "Returns this node's state and statistics.",
+    acl="dangerous",
+    harmless=True,
+    inline=True,
+)
 def do_info(node: AdminHost, words: Words) -> Verbatim:
     wanted = {str(word).lower() for word in words[1:]} or {"default"}
     if {"all", "everything"} & wanted:
@@ -405,10 +409,17 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     lines.append(("raft_values_unstorable", info.get("values_unstorable", "")))
     lines.append(("raft_replaying", int(bool(info.get("replaying")))))
     for name in (
-        "voters", "learners", "observers", "links_unproven", "digests_differing",
-        "commands_isolated", "commands_refused", "commands_suspended", "versions_needed",
+        "voters",
+        "learners",
+        "observers",
+        "links_unproven",
+        "digests_differing",
+        "commands_isolated",
+        "commands_refused",
+        "commands_suspended",
+        "versions_needed",
         "scripts_stopped",
-    ):  # fmt: skip
+    ):
         lines.append((f"raft_{name}", ",".join(info.get(name, []))))
     others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]
     machines = info.get("machines", [])
@@ -480,9 +491,13 @@ MODULE: Final = (
 
 
 @COMMANDS.local(
-    "MODULE subcommand [argument ...]", "4.0.0", "Lists modules; there are none.", acl="",
-    inline=True, subcommands=MODULE,
-)  # fmt: skip
+    "MODULE subcommand [argument ...]",
+    "4.0.0",
+    "Lists modules; there are none.",
+    acl="",
+    inline=True,
+    subcommands=MODULE,
+)
 def do_module(node: AdminHost, words: Words) -> list[Status]:
     name = str(words[1]).lower()
     if name in ("load", "loadex", "unload"):

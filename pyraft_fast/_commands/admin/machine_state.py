@@ -44,9 +44,14 @@ def summaries(node: object) -> list[dict[str, Any]]:
 
 
 @COMMANDS.read(
-    "RAFT.STATE key [field] [FROM offset|ITEM name]", "0.4.0",
-    "Shows the state of a typed machine as JSON.", most=4, pages=True, acl=ADMIN, has_slot=False,
-)  # fmt: skip
+    "RAFT.STATE key [field] [FROM offset|ITEM name]",
+    "0.4.0",
+    "Shows the state of a typed machine as JSON.",
+    most=4,
+    pages=True,
+    acl=ADMIN,
+    has_slot=False,
+)
 def do_state(node: AdminHost, words: Words) -> str:
     """Return `{"machine", "version", "fields"}`. Each field has its `type`, and its `value` if set.
 

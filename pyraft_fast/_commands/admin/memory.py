@@ -58,10 +58,15 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.read(
-    "MEMORY <USAGE|STATS|DOCTOR|PURGE|MALLOC-STATS|HELP> [argument ...]", "4.0.0",
-    "Reports the memory of a key or of the node.", access="", acl="", is_use=False, inline=True,
+    "MEMORY <USAGE|STATS|DOCTOR|PURGE|MALLOC-STATS|HELP> [argument ...]",
+    "4.0.0",
+    "Reports the memory of a key or of the node.",
+    access="",
+    acl="",
+    is_use=False,
+    inline=True,
     subcommands=SUBCOMMANDS,
-)  # fmt: skip
+)
 def do_memory(node: AdminHost, words: Words) -> object:
     COMMANDS["memory"].subcommand_in(words)  # checks the name and the number of words
     name = option(words[1])

@@ -89,13 +89,20 @@ def _remove(node: AdminHost, nid: str, is_everywhere: bool = False) -> object:
 
 
 @COMMANDS.local(
-    "SAVE", "1.0.0", "Writes a snapshot and waits for it.", acl=ADMIN,
+    "SAVE",
+    "1.0.0",
+    "Writes a snapshot and waits for it.",
+    acl=ADMIN,
     complexity=ALL_KEYS,
-)  # fmt: skip
+)
 @COMMANDS.local(
-    "CHECKPOINT", "0.1.0", "Writes a snapshot and waits for it.", most=ANY, acl=ADMIN,
+    "CHECKPOINT",
+    "0.1.0",
+    "Writes a snapshot and waits for it.",
+    most=ANY,
+    acl=ADMIN,
     complexity=ALL_KEYS,
-)  # fmt: skip
+)
 def do_checkpoint(node: AdminHost, words: Words) -> Future:
     if len(words) > 1:
         raise CommandError(
@@ -105,9 +112,13 @@ def do_checkpoint(node: AdminHost, words: Words) -> Future:
 
 
 @COMMANDS.local(
-    "BGSAVE [SCHEDULE]", "1.0.0", "Starts to write a snapshot.", most=1, acl=ADMIN,
+    "BGSAVE [SCHEDULE]",
+    "1.0.0",
+    "Starts to write a snapshot.",
+    most=1,
+    acl=ADMIN,
     complexity=ALL_KEYS,
-)  # fmt: skip
+)
 def do_bgsave(node: AdminHost, words: Words) -> Status:
     if len(words) > 1 and option(words[1]) != "SCHEDULE":
         raise CommandError("syntax error")
@@ -116,18 +127,27 @@ def do_bgsave(node: AdminHost, words: Words) -> Status:
 
 
 @COMMANDS.local(
-    "BGREWRITEAOF", "1.0.0", "Starts to write a snapshot, which shortens the log.", acl=ADMIN,
+    "BGREWRITEAOF",
+    "1.0.0",
+    "Starts to write a snapshot, which shortens the log.",
+    acl=ADMIN,
     complexity=ALL_KEYS,
-)  # fmt: skip
+)
 def do_bgrewriteaof(node: AdminHost, words: Words) -> Status:
     node.request_snapshot()
     return Status("Background append only file rewriting started")
 
 
 @COMMANDS.write(
-    "RAFT.UPGRADE", "0.3.0", "Switches an upgraded cluster to the rules of this release.",
-    group="cluster", level=3, grows=False, acl=ADMIN, level_for=lambda words: LEVEL,
-)  # fmt: skip
+    "RAFT.UPGRADE",
+    "0.3.0",
+    "Switches an upgraded cluster to the rules of this release.",
+    group="cluster",
+    level=3,
+    grows=False,
+    acl=ADMIN,
+    level_for=lambda words: LEVEL,
+)
 def do_upgrade(node: AdminHost, words: Words) -> int:
     """Return the level in force. Admitting the command has already raised it."""
     alone(words)
@@ -139,10 +159,16 @@ def _repair_level(words: Words) -> int:
 
 
 @COMMANDS.write(
-    "RAFT.REPAIR <CLEAR|RESUME|PRUNE>", "0.5.0",
+    "RAFT.REPAIR <CLEAR|RESUME|PRUNE>",
+    "0.5.0",
     "Clears warnings, ends suspensions or removes unstorable values.",
-    group="cluster", level=5, level_for=_repair_level, most=1, grows=False, acl=ADMIN,
-)  # fmt: skip
+    group="cluster",
+    level=5,
+    level_for=_repair_level,
+    most=1,
+    grows=False,
+    acl=ADMIN,
+)
 def do_repair(node: AdminHost, words: Words) -> Status:
     repairs = node.store.databases.repairs
     actions = {"CLEAR": repairs.clear, "RESUME": repairs.resume, "PRUNE": repairs.prune}
@@ -154,26 +180,39 @@ def do_repair(node: AdminHost, words: Words) -> Status:
 
 
 @COMMANDS.local(
-    "RAFT.ACCEPT", "0.5.0", "Accepts the new results of a replay that differs on every node.",
-    group="cluster", acl=ADMIN, leaderless=True,
-)  # fmt: skip
+    "RAFT.ACCEPT",
+    "0.5.0",
+    "Accepts the new results of a replay that differs on every node.",
+    group="cluster",
+    acl=ADMIN,
+    leaderless=True,
+)
 def do_accept(node: AdminHost, words: Words) -> Status:
     node.store.databases.repairs.accept()
     return Status("OK")
 
 
 @COMMANDS.local(
-    "RAFT.VERSIONS", "0.3.0", "The versions that the cluster and its nodes have.", group="cluster",
+    "RAFT.VERSIONS",
+    "0.3.0",
+    "The versions that the cluster and its nodes have.",
+    group="cluster",
     acl=ADMIN,
-)  # fmt: skip
+)
 def do_versions(node: AdminHost, words: Words) -> object:
     return node.machines.versions.report()
 
 
 @COMMANDS.local(
-    "RAFT.BACKUP [name offset]", "0.2.0", "Starts a backup, or returns a piece of one.", most=2,
-    group="cluster", acl=ADMIN, has_any_key=True, complexity=ALL_KEYS,
-)  # fmt: skip
+    "RAFT.BACKUP [name offset]",
+    "0.2.0",
+    "Starts a backup, or returns a piece of one.",
+    most=2,
+    group="cluster",
+    acl=ADMIN,
+    has_any_key=True,
+    complexity=ALL_KEYS,
+)
 def do_backup(node: AdminHost, words: Words) -> Future:
     """Without arguments, start a backup and return its name.
 
@@ -188,17 +227,25 @@ def do_backup(node: AdminHost, words: Words) -> Future:
 
 
 @COMMANDS.local(
-    "RAFT.ENTRIES index", "0.5.0", "Returns committed log entries, for an archive.",
-    group="cluster", acl=ADMIN, has_any_key=True,
-)  # fmt: skip
+    "RAFT.ENTRIES index",
+    "0.5.0",
+    "Returns committed log entries, for an archive.",
+    group="cluster",
+    acl=ADMIN,
+    has_any_key=True,
+)
 def do_entries(node: AdminHost, words: Words) -> object:
     return node.engine.read_entries(positive(words[1]))
 
 
 @COMMANDS.local(
-    "LASTSAVE", "1.0.0", "Returns the time of the last snapshot or of the start.", fast=True,
-    acl=ADMIN, inline=True,
-)  # fmt: skip
+    "LASTSAVE",
+    "1.0.0",
+    "Returns the time of the last snapshot or of the start.",
+    fast=True,
+    acl=ADMIN,
+    inline=True,
+)
 def do_lastsave(node: AdminHost, words: Words) -> int:
     info = node.info_fields()
     return int(info.get("last_save_seconds", 0) or time.time() - info.get("uptime_seconds", 0))
@@ -223,9 +270,13 @@ def do_shutdown_all(node: AdminHost, words: Words) -> bool:
 
 
 @COMMANDS.local(
-    "GETLOG [start] [end]", "0.1.0", "Shows entries of this node's log.", most=2, acl=ADMIN,
+    "GETLOG [start] [end]",
+    "0.1.0",
+    "Shows entries of this node's log.",
+    most=2,
+    acl=ADMIN,
     leaderless=True,
-)  # fmt: skip
+)
 def do_getlog(node: AdminHost, words: Words) -> Future:
     return _log(node, words[1:])
 
@@ -236,9 +287,15 @@ def _log(node: AdminHost, limits: Words) -> Future:
 
 
 @COMMANDS.read(
-    "GETDUMP [cursor] [count]", "0.1.0", "Returns keys and values as JSON, page by page.", most=2,
-    acl="read admin dangerous", has_any_key=True, complexity=ITERATION, group_refusal=not_in_groups,
-)  # fmt: skip
+    "GETDUMP [cursor] [count]",
+    "0.1.0",
+    "Returns keys and values as JSON, page by page.",
+    most=2,
+    acl="read admin dangerous",
+    has_any_key=True,
+    complexity=ITERATION,
+    group_refusal=not_in_groups,
+)
 def do_getdump(node: AdminHost, words: Words) -> list[str]:
     """Return the next cursor ("0" at the end) and a JSON object."""
     cursor = positive(words[1], "invalid cursor") if len(words) > 1 else 0
@@ -297,9 +354,13 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.local(
-    "RAFT subcommand [argument ...]", "0.1.0", "Manages the cluster.", acl=ADMIN,
-    complexity=INDIRECT, subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "RAFT subcommand [argument ...]",
+    "0.1.0",
+    "Manages the cluster.",
+    acl=ADMIN,
+    complexity=INDIRECT,
+    subcommands=SUBCOMMANDS,
+)
 def do_raft(node: AdminHost, words: Words) -> object:
     name, size = option(words[1]), len(words)
     if name == "INFO" and size == 2:

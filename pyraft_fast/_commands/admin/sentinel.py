@@ -218,10 +218,14 @@ ELSEWHERE: Final = (
 
 
 @COMMANDS.local(
-    "SENTINEL [subcommand] [argument ...]", "2.8.4",
-    "Tells Sentinel clients which node is the leader.", acl=ADMIN, complexity=INDIRECT,
-    leaderless=True, subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "SENTINEL [subcommand] [argument ...]",
+    "2.8.4",
+    "Tells Sentinel clients which node is the leader.",
+    acl=ADMIN,
+    complexity=INDIRECT,
+    leaderless=True,
+    subcommands=SUBCOMMANDS,
+)
 def do_sentinel(node: AdminHost, words: Words) -> Future:
     if len(words) < 2:
         raise arity_error("sentinel")

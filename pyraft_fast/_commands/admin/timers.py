@@ -22,9 +22,13 @@ CANCELLED_MAX: Final = 2000  # in one log entry
 
 
 @COMMANDS.read(
-    "RAFT.TIMERS [field] [FAILING|HELD|cursor]", "0.6.0", "Counts or lists the timers of machines.",
-    most=2, pages=True, acl=ADMIN,
-)  # fmt: skip
+    "RAFT.TIMERS [field] [FAILING|HELD|cursor]",
+    "0.6.0",
+    "Counts or lists the timers of machines.",
+    most=2,
+    pages=True,
+    acl=ADMIN,
+)
 def do_timers(node: AdminHost, words: Words) -> object:
     """Without a field, return the counts of each. Arguments are left out: they may be secret."""
     _check_group(node)
@@ -34,10 +38,15 @@ def do_timers(node: AdminHost, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "RAFT.TIMER <HOLD|RELEASE|CANCEL> [field] [key]", "0.6.0",
-    "Holds, releases or cancels the timers of machines.", level=6, most=3, keys=NO_KEYS,
-    grows=False, acl=ADMIN,
-)  # fmt: skip
+    "RAFT.TIMER <HOLD|RELEASE|CANCEL> [field] [key]",
+    "0.6.0",
+    "Holds, releases or cancels the timers of machines.",
+    level=6,
+    most=3,
+    keys=NO_KEYS,
+    grows=False,
+    acl=ADMIN,
+)
 def do_timer(node: AdminHost, words: Words) -> object:
     """`HOLD` and `RELEASE` without a timer mean all. Cancelling all takes `CANCEL ALL field`."""
     _check_group(node)

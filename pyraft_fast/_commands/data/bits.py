@@ -52,9 +52,15 @@ def _bit_offset(word: Any, width: int = 0) -> int:
 
 
 @COMMANDS.write(
-    "SETBIT key offset value", "2.2.0", "Sets a bit and returns the old one.", level=2, access="RW",
-    pads=True, repeatable=True, events=events.set_bit,
-)  # fmt: skip
+    "SETBIT key offset value",
+    "2.2.0",
+    "Sets a bit and returns the old one.",
+    level=2,
+    access="RW",
+    pads=True,
+    repeatable=True,
+    events=events.set_bit,
+)
 def do_setbit(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
@@ -126,9 +132,12 @@ def _number(data: StringView, span: _Span) -> int:
 
 
 @COMMANDS.read(
-    "BITCOUNT key [start end] [BYTE|BIT]", "2.6.0", "Counts the bits that are set.",
-    complexity=LINEAR, price=costs.bit_range,
-)  # fmt: skip
+    "BITCOUNT key [start end] [BYTE|BIT]",
+    "2.6.0",
+    "Counts the bits that are set.",
+    complexity=LINEAR,
+    price=costs.bit_range,
+)
 def do_bitcount(context: Context, words: Words) -> int:
     _check_span(context.store, words, _COUNTED_AT)
     if not context.store.has(words[1]):
@@ -141,9 +150,12 @@ def do_bitcount(context: Context, words: Words) -> int:
 
 
 @COMMANDS.read(
-    "BITPOS key bit [start] [end] [BYTE|BIT]", "2.8.7", "Finds the first 0 or 1 bit.",
-    complexity=LINEAR, price=costs.bit_range,
-)  # fmt: skip
+    "BITPOS key bit [start] [end] [BYTE|BIT]",
+    "2.8.7",
+    "Finds the first 0 or 1 bit.",
+    complexity=LINEAR,
+    price=costs.bit_range,
+)
 def do_bitpos(context: Context, words: Words) -> int:
     bit = integer(words[2])
     if bit not in (0, 1):
@@ -174,11 +186,17 @@ def _xor_keys(keys: Words) -> list[Hashable]:
 
 
 @COMMANDS.write(
-    "BITOP <AND|OR|XOR|NOT> destination key ...", "2.6.0",
-    "Stores the result of a bitwise operation on strings.", keys=Keys(2, -1, 1), level=2,
-    access="W R", key_flags="OW update", complexity=LINEAR, price=costs.all_elements(12),
+    "BITOP <AND|OR|XOR|NOT> destination key ...",
+    "2.6.0",
+    "Stores the result of a bitwise operation on strings.",
+    keys=Keys(2, -1, 1),
+    level=2,
+    access="W R",
+    key_flags="OW update",
+    complexity=LINEAR,
+    price=costs.all_elements(12),
     events=events.stores("set", 2),
-)  # fmt: skip
+)
 def do_bitop(context: Context, words: Words) -> int:
     store = context.store
     name, target, keys = option(words[1]), words[2], words[3:]
@@ -325,9 +343,16 @@ def _bitfield_access(words: Words) -> str:
 @COMMANDS.write(
     "BITFIELD key [GET encoding offset] [OVERFLOW <WRAP|SAT|FAIL>] [SET encoding offset value] "
     "[INCRBY encoding offset increment]",
-    "3.2.0", "Reads and changes integers in a string.", level=2, idle=_only_reads, access="RW",
-    pads=True, repeatable=True, access_for=_bitfield_access, events=events.set_bits,
-)  # fmt: skip
+    "3.2.0",
+    "Reads and changes integers in a string.",
+    level=2,
+    idle=_only_reads,
+    access="RW",
+    pads=True,
+    repeatable=True,
+    access_for=_bitfield_access,
+    events=events.set_bits,
+)
 def do_bitfield(context: Context, words: Words) -> object:
     answer = _only_reads(context, words)
     if answer is not NotImplemented:

@@ -131,9 +131,13 @@ def _is_long(store: Store, words: Words) -> bool:
 
 
 @COMMANDS.read(
-    "DUMP key", "2.6.0", "Returns a value as a payload for RESTORE.", complexity=LINEAR,
-    price=costs.all_elements(40), is_long=_is_long,
-)  # fmt: skip
+    "DUMP key",
+    "2.6.0",
+    "Returns a value as a payload for RESTORE.",
+    complexity=LINEAR,
+    price=costs.all_elements(40),
+    is_long=_is_long,
+)
 def do_dump(context: Context, words: Words) -> bytes | Future | None:
     store = context.store
     value = store.find(words[1])
@@ -176,15 +180,27 @@ RESTORE_WORDS: Final = (
 
 
 @COMMANDS.write(
-    f"RESTORE-ASKING {RESTORE_WORDS}", "3.0.0", "As RESTORE; nodes of a cluster send it.", level=2,
-    acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
-    price=costs.all_elements(40), events=events.restored,
-)  # fmt: skip
+    f"RESTORE-ASKING {RESTORE_WORDS}",
+    "3.0.0",
+    "As RESTORE; nodes of a cluster send it.",
+    level=2,
+    acl="keyspace write dangerous",
+    key_flags="OW update",
+    complexity=LINEAR,
+    price=costs.all_elements(40),
+    events=events.restored,
+)
 @COMMANDS.write(
-    f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key from a payload of DUMP.", level=2,
-    acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
-    price=costs.all_elements(40), events=events.restored,
-)  # fmt: skip
+    f"RESTORE {RESTORE_WORDS}",
+    "2.6.0",
+    "Sets a key from a payload of DUMP.",
+    level=2,
+    acl="keyspace write dangerous",
+    key_flags="OW update",
+    complexity=LINEAR,
+    price=costs.all_elements(40),
+    events=events.restored,
+)
 def do_restore(context: Context, words: Words) -> Status:
     store = context.store
     key = words[1]

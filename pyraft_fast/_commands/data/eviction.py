@@ -24,9 +24,16 @@ SAMPLE_MIN: Final = 16  # keys sampled, even for a single eviction
 
 
 @COMMANDS.write(
-    "RAFT.EVICT <ALLKEYS|VOLATILE> key ...", "0.2.0", "Evicts keys to free memory.", level=2,
-    grows=False, is_use=False, has_slot=False, keyspace="evict", events=events.evicted,
-)  # fmt: skip
+    "RAFT.EVICT <ALLKEYS|VOLATILE> key ...",
+    "0.2.0",
+    "Evicts keys to free memory.",
+    level=2,
+    grows=False,
+    is_use=False,
+    has_slot=False,
+    keyspace="evict",
+    events=events.evicted,
+)
 def do_evict(context: Context, words: Words) -> int:
     """VOLATILE skips keys without a deadline, which were overwritten after they were chosen."""
     which = option(words[1])

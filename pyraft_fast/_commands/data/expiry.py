@@ -95,33 +95,53 @@ def _conditions(words: Words) -> set[str]:
 
 
 @COMMANDS.write(
-    "EXPIRE key seconds [NX|XX|GT|LT]", "1.0.0", "Sets a key's time to live in seconds.",
-    grows=False, fast=True, effects=effects.deadline_only, events=events.expire,
-)  # fmt: skip
+    "EXPIRE key seconds [NX|XX|GT|LT]",
+    "1.0.0",
+    "Sets a key's time to live in seconds.",
+    grows=False,
+    fast=True,
+    effects=effects.deadline_only,
+    events=events.expire,
+)
 def do_expire(context: Context, words: Words) -> int:
     return _expire(context, words, "EX", "expire")
 
 
 @COMMANDS.write(
-    "PEXPIRE key milliseconds [NX|XX|GT|LT]", "2.6.0", "Sets a key's time to live in milliseconds.",
-    grows=False, fast=True, effects=effects.deadline_only, events=events.expire,
-)  # fmt: skip
+    "PEXPIRE key milliseconds [NX|XX|GT|LT]",
+    "2.6.0",
+    "Sets a key's time to live in milliseconds.",
+    grows=False,
+    fast=True,
+    effects=effects.deadline_only,
+    events=events.expire,
+)
 def do_pexpire(context: Context, words: Words) -> int:
     return _expire(context, words, "PX", "pexpire")
 
 
 @COMMANDS.write(
-    "EXPIREAT key unix-time [NX|XX|GT|LT]", "1.2.0", "Sets a key's expiry time.", grows=False,
-    fast=True, effects=effects.deadline_only, events=events.expire,
-)  # fmt: skip
+    "EXPIREAT key unix-time [NX|XX|GT|LT]",
+    "1.2.0",
+    "Sets a key's expiry time.",
+    grows=False,
+    fast=True,
+    effects=effects.deadline_only,
+    events=events.expire,
+)
 def do_expireat(context: Context, words: Words) -> int:
     return _expire(context, words, "EXAT", "expireat")
 
 
 @COMMANDS.write(
-    "PEXPIREAT key ms-time [NX|XX|GT|LT]", "2.6.0", "Sets a key's expiry time.", grows=False,
-    fast=True, effects=effects.deadline_only, events=events.expire,
-)  # fmt: skip
+    "PEXPIREAT key ms-time [NX|XX|GT|LT]",
+    "2.6.0",
+    "Sets a key's expiry time.",
+    grows=False,
+    fast=True,
+    effects=effects.deadline_only,
+    events=events.expire,
+)
 def do_pexpireat(context: Context, words: Words) -> int:
     return _expire(context, words, "PXAT", "pexpireat")
 
@@ -160,17 +180,25 @@ def do_expiretime(context: Context, words: Words) -> int:
 
 
 @COMMANDS.read(
-    "PEXPIRETIME key", "7.0.0", "Returns a key's expiry time in milliseconds.", fast=True,
+    "PEXPIRETIME key",
+    "7.0.0",
+    "Returns a key's expiry time in milliseconds.",
+    fast=True,
     is_use=False,
-)  # fmt: skip
+)
 def do_pexpiretime(context: Context, words: Words) -> int:
     return _end_ms(context.store, words[1], as_date=True)
 
 
 @COMMANDS.write(
-    "PERSIST key", "2.2.0", "Removes a key's expiry time.", grows=False, fast=True,
-    effects=effects.deadline_only, events=events.if_counted("persist"),
-)  # fmt: skip
+    "PERSIST key",
+    "2.2.0",
+    "Removes a key's expiry time.",
+    grows=False,
+    fast=True,
+    effects=effects.deadline_only,
+    events=events.if_counted("persist"),
+)
 def do_persist(context: Context, words: Words) -> int:
     store, key = context.store, words[1]
     if not store.has_for_write(key) or key not in store.deadlines:

@@ -105,9 +105,13 @@ def _show_place(place: tuple[float, float]) -> list[Digits]:
 
 
 @COMMANDS.write(
-    "GEOADD key [NX|XX] [CH] longitude latitude member ...", "3.2.0", "Adds locations.", level=2,
-    repeatable=True, events=events.added_scores,
-)  # fmt: skip
+    "GEOADD key [NX|XX] [CH] longitude latitude member ...",
+    "3.2.0",
+    "Adds locations.",
+    level=2,
+    repeatable=True,
+    events=events.added_scores,
+)
 def do_geoadd(context: Context, words: Words) -> int | float | None:
     at = 2
     while at < len(words) and option(words[at]) in ("NX", "XX", "CH"):
@@ -135,9 +139,10 @@ def do_geohash(context: Context, words: Words) -> list[str | None]:
 
 
 @COMMANDS.read(
-    "GEODIST key member1 member2 [M|KM|FT|MI]", "3.2.0",
+    "GEODIST key member1 member2 [M|KM|FT|MI]",
+    "3.2.0",
     "Returns the distance between two members.",
-)  # fmt: skip
+)
 def do_geodist(context: Context, words: Words) -> str | None:
     if len(words) > 5:
         raise syntax_error()
@@ -328,18 +333,27 @@ _AREA: Final = (
 
 
 @COMMANDS.read(
-    f"GEOSEARCH key {_AREA} [WITHCOORD] [WITHDIST] [WITHHASH]", "6.2.0",
-    "Returns the members in a circle or box.", complexity=LOG_LINEAR, price=costs.area,
-)  # fmt: skip
+    f"GEOSEARCH key {_AREA} [WITHCOORD] [WITHDIST] [WITHHASH]",
+    "6.2.0",
+    "Returns the members in a circle or box.",
+    complexity=LOG_LINEAR,
+    price=costs.area,
+)
 def do_geosearch(context: Context, words: Words) -> list[Reply] | int:
     return _searched(context.store, words)
 
 
 @COMMANDS.write(
-    f"GEOSEARCHSTORE destination source {_AREA} [STOREDIST]", "6.2.0",
-    "Stores the members in a circle or box.", level=2, access="W R", key_flags="OW update",
-    complexity=LOG_LINEAR, price=costs.area, events=events.stores("geosearchstore"),
-)  # fmt: skip
+    f"GEOSEARCHSTORE destination source {_AREA} [STOREDIST]",
+    "6.2.0",
+    "Stores the members in a circle or box.",
+    level=2,
+    access="W R",
+    key_flags="OW update",
+    complexity=LOG_LINEAR,
+    price=costs.area,
+    events=events.stores("geosearchstore"),
+)
 def do_geosearchstore(context: Context, words: Words) -> list[Reply] | int:
     return _searched(context.store, [words[0], *words[2:]], words[1])
 
@@ -385,31 +399,48 @@ def _keys_from(first: int) -> Callable[[Words], list[tuple[str, str]]]:
 
 
 @COMMANDS.write(
-    f"GEORADIUS key longitude latitude {_RADIUS} {_STORE}", "3.2.0",
-    "Returns or stores the members in a circle around a point.", keys=Keys(1, 1, 1), level=2,
-    idle=_without_store(by_member=False), access="R W", key_flags="OW update",
-    complexity=LOG_LINEAR, price=costs.area, find_keys=_keys_from(6),
+    f"GEORADIUS key longitude latitude {_RADIUS} {_STORE}",
+    "3.2.0",
+    "Returns or stores the members in a circle around a point.",
+    keys=Keys(1, 1, 1),
+    level=2,
+    idle=_without_store(by_member=False),
+    access="R W",
+    key_flags="OW update",
+    complexity=LOG_LINEAR,
+    price=costs.area,
+    find_keys=_keys_from(6),
     events=events.may_store(events.ZSET, "georadiusstore"),
-)  # fmt: skip
+)
 def do_georadius(context: Context, words: Words) -> list[Reply] | int:
     return _answer(context.store, _read_radius(context.store, words, by_member=False))
 
 
 @COMMANDS.write(
-    f"GEORADIUSBYMEMBER key member {_RADIUS} {_STORE}", "3.2.0",
-    "Returns or stores the members in a circle around one of them.", keys=Keys(1, 1, 1), level=2,
-    idle=_without_store(by_member=True), access="R W", key_flags="OW update", complexity=LOG_LINEAR,
-    price=costs.area, find_keys=_keys_from(5),
+    f"GEORADIUSBYMEMBER key member {_RADIUS} {_STORE}",
+    "3.2.0",
+    "Returns or stores the members in a circle around one of them.",
+    keys=Keys(1, 1, 1),
+    level=2,
+    idle=_without_store(by_member=True),
+    access="R W",
+    key_flags="OW update",
+    complexity=LOG_LINEAR,
+    price=costs.area,
+    find_keys=_keys_from(5),
     events=events.may_store(events.ZSET, "georadiusstore"),
-)  # fmt: skip
+)
 def do_georadiusbymember(context: Context, words: Words) -> list[Reply] | int:
     return _answer(context.store, _read_radius(context.store, words, by_member=True))
 
 
 @COMMANDS.read(
-    f"GEORADIUS_RO key longitude latitude {_RADIUS}", "3.2.10",
-    "Returns the members in a circle around a point.", complexity=LOG_LINEAR, price=costs.area,
-)  # fmt: skip
+    f"GEORADIUS_RO key longitude latitude {_RADIUS}",
+    "3.2.10",
+    "Returns the members in a circle around a point.",
+    complexity=LOG_LINEAR,
+    price=costs.area,
+)
 def do_georadius_ro(context: Context, words: Words) -> list[Reply] | int:
     return _answer(
         context.store, _read_radius(context.store, words, by_member=False, may_store=False)
@@ -417,9 +448,12 @@ def do_georadius_ro(context: Context, words: Words) -> list[Reply] | int:
 
 
 @COMMANDS.read(
-    f"GEORADIUSBYMEMBER_RO key member {_RADIUS}", "3.2.10",
-    "Returns the members in a circle around one of them.", complexity=LOG_LINEAR, price=costs.area,
-)  # fmt: skip
+    f"GEORADIUSBYMEMBER_RO key member {_RADIUS}",
+    "3.2.10",
+    "Returns the members in a circle around one of them.",
+    complexity=LOG_LINEAR,
+    price=costs.area,
+)
 def do_georadiusbymember_ro(context: Context, words: Words) -> list[Reply] | int:
     return _answer(
         context.store, _read_radius(context.store, words, by_member=True, may_store=False)

@@ -222,41 +222,55 @@ _EXPIRING: Final[dict[str, Any]] = {
 
 
 @COMMANDS.write(
-    f"HEXPIRE key seconds {CONDITION} {FIELDS}", "7.4.0", "Sets the time to live of fields.",
+    f"HEXPIRE key seconds {CONDITION} {FIELDS}",
+    "7.4.0",
+    "Sets the time to live of fields.",
     **_EXPIRING,
-)  # fmt: skip
+)
 def do_hexpire(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "EX")
 
 
 @COMMANDS.write(
-    f"HPEXPIRE key milliseconds {CONDITION} {FIELDS}", "7.4.0", "Sets the time to live of fields.",
+    f"HPEXPIRE key milliseconds {CONDITION} {FIELDS}",
+    "7.4.0",
+    "Sets the time to live of fields.",
     **_EXPIRING,
-)  # fmt: skip
+)
 def do_hpexpire(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "PX")
 
 
 @COMMANDS.write(
-    f"HEXPIREAT key unix-time {CONDITION} {FIELDS}", "7.4.0", "Sets the expiry time of fields.",
+    f"HEXPIREAT key unix-time {CONDITION} {FIELDS}",
+    "7.4.0",
+    "Sets the expiry time of fields.",
     **_EXPIRING,
-)  # fmt: skip
+)
 def do_hexpireat(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "EXAT")
 
 
 @COMMANDS.write(
-    f"HPEXPIREAT key ms-time {CONDITION} {FIELDS}", "7.4.0", "Sets the expiry time of fields.",
+    f"HPEXPIREAT key ms-time {CONDITION} {FIELDS}",
+    "7.4.0",
+    "Sets the expiry time of fields.",
     **_EXPIRING,
-)  # fmt: skip
+)
 def do_hpexpireat(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "PXAT")
 
 
 @COMMANDS.write(
-    f"HPERSIST key {FIELDS}", "7.4.0", "Removes the expiry time of fields.", level=4, grows=False,
-    fast=True, argument_steps=50, events=events.when("hpersist", lambda _, reply: CHANGED in reply),
-)  # fmt: skip
+    f"HPERSIST key {FIELDS}",
+    "7.4.0",
+    "Removes the expiry time of fields.",
+    level=4,
+    grows=False,
+    fast=True,
+    argument_steps=50,
+    events=events.when("hpersist", lambda _, reply: CHANGED in reply),
+)
 def do_hpersist(context: Context, words: Words) -> list[int]:
     hash_of(context.store.find(words[1]))
     fields, reply = _fields(words), []
@@ -311,10 +325,18 @@ def _estimate(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    f"HGETDEL key {FIELDS}", "8.0.0", "Returns fields and removes them.", level=4, grows=False,
-    access="RW", fast=True, key_flags="RW delete", weigh=_estimate, argument_steps=50,
+    f"HGETDEL key {FIELDS}",
+    "8.0.0",
+    "Returns fields and removes them.",
+    level=4,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    weigh=_estimate,
+    argument_steps=50,
     events=events.when("hdel", _has_value),
-)  # fmt: skip
+)
 def do_hgetdel(context: Context, words: Words) -> list[object]:
     store = context.store
     hash_of(store.find(words[1]))
@@ -323,10 +345,17 @@ def do_hgetdel(context: Context, words: Words) -> list[object]:
 
 
 @COMMANDS.write(
-    f"HGETEX key {TIMES} [PERSIST] {FIELDS}", "8.0.0", "Returns fields and sets their expiry time.",
-    level=4, grows=False, access="RW", fast=True, weigh=_estimate, argument_steps=50,
+    f"HGETEX key {TIMES} [PERSIST] {FIELDS}",
+    "8.0.0",
+    "Returns fields and sets their expiry time.",
+    level=4,
+    grows=False,
+    access="RW",
+    fast=True,
+    weigh=_estimate,
+    argument_steps=50,
     events=events.Rule(_on_getex, _persists),
-)  # fmt: skip
+)
 def do_hgetex(context: Context, words: Words) -> list[object]:
     store, key = context.store, words[1]
     hash_of(store.find(key))
@@ -342,10 +371,14 @@ def do_hgetex(context: Context, words: Words) -> list[object]:
 
 
 @COMMANDS.write(
-    f"HSETEX key [NX|XX] [FNX|FXX] {TIMES} [KEEPTTL] FIELDS numfields field value ...", "8.0.0",
-    "Sets fields and their expiry time.", level=4, fast=True, argument_steps=50,
+    f"HSETEX key [NX|XX] [FNX|FXX] {TIMES} [KEEPTTL] FIELDS numfields field value ...",
+    "8.0.0",
+    "Sets fields and their expiry time.",
+    level=4,
+    fast=True,
+    argument_steps=50,
     events=events.Rule(_on_setex),
-)  # fmt: skip
+)
 def do_hsetex(context: Context, words: Words) -> int:
     store, key = context.store, words[1]
     options, deadline, fields, values = _parse(store, words, 2, _OF_SET, width=2)

@@ -90,9 +90,13 @@ def _made(store: Store, words: Words) -> Hash:
 
 
 @COMMANDS.write(
-    "HSET key field value ...", "2.0.0", "Sets fields of a hash.", fast=True, repeatable=True,
+    "HSET key field value ...",
+    "2.0.0",
+    "Sets fields of a hash.",
+    fast=True,
+    repeatable=True,
     events=events.always("hset"),
-)  # fmt: skip
+)
 def do_hset(context: Context, words: Words) -> int:
     size = len(words)
     store = context.store
@@ -116,9 +120,13 @@ def do_hset(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "HMSET key field value ...", "2.0.0", "Sets fields of a hash.", fast=True, repeatable=True,
+    "HMSET key field value ...",
+    "2.0.0",
+    "Sets fields of a hash.",
+    fast=True,
+    repeatable=True,
     events=events.always("hset"),
-)  # fmt: skip
+)
 def do_hmset(context: Context, words: Words) -> bool:
     do_hset(context, words)
     return True
@@ -129,9 +137,15 @@ def _has_field(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "HSETNX key field value", "2.0.0", "Sets a field if it does not exist.", idle=_has_field,
-    fast=True, key_flags="RW insert", repeatable=True, events=events.if_counted("hset"),
-)  # fmt: skip
+    "HSETNX key field value",
+    "2.0.0",
+    "Sets a field if it does not exist.",
+    idle=_has_field,
+    fast=True,
+    key_flags="RW insert",
+    repeatable=True,
+    events=events.if_counted("hset"),
+)
 def do_hsetnx(context: Context, words: Words) -> int:
     value = _made(context.store, words)
     if words[2] in value:
@@ -198,9 +212,16 @@ def do_hstrlen(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "HDEL key field ...", "2.0.0", "Removes fields of a hash.", idle=has_none(_hash), grows=False,
-    fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("hdel"),
-)  # fmt: skip
+    "HDEL key field ...",
+    "2.0.0",
+    "Removes fields of a hash.",
+    idle=has_none(_hash),
+    grows=False,
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_counted("hdel"),
+)
 def do_hdel(context: Context, words: Words) -> int:
     store = context.store
     value = store.edit(words[1], words)
@@ -222,9 +243,14 @@ def _number_at(store: Store, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "HINCRBY key field increment", "2.0.0", "Adds to an integer in a hash.", access="RW", fast=True,
-    repeatable=True, events=events.always("hincrby"),
-)  # fmt: skip
+    "HINCRBY key field increment",
+    "2.0.0",
+    "Adds to an integer in a hash.",
+    access="RW",
+    fast=True,
+    repeatable=True,
+    events=events.always("hincrby"),
+)
 def do_hincrby(context: Context, words: Words) -> int:
     amount = integer(words[3])
     value = integer(_number_at(context.store, words), "hash value is not an integer") + amount
@@ -236,9 +262,15 @@ def do_hincrby(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "HINCRBYFLOAT key field increment", "2.6.0", "Adds to a number in a hash.", access="RW",
-    fast=True, argument_steps=500, repeatable=True, events=events.always("hincrbyfloat"),
-)  # fmt: skip
+    "HINCRBYFLOAT key field increment",
+    "2.6.0",
+    "Adds to a number in a hash.",
+    access="RW",
+    fast=True,
+    argument_steps=500,
+    repeatable=True,
+    events=events.always("hincrbyfloat"),
+)
 def do_hincrbyfloat(context: Context, words: Words) -> str:
     amount = longdouble.parse(words[3], infinite="value is NaN or Infinity")
     old = longdouble.parse(_number_at(context.store, words), "hash value is not a float")
@@ -249,9 +281,13 @@ def do_hincrbyfloat(context: Context, words: Words) -> str:
 
 
 @COMMANDS.read(
-    "HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "2.8.0",
-    "Iterates over a hash.", pages=True, complexity=ITERATION, price=costs.page,
-)  # fmt: skip
+    "HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
+    "2.8.0",
+    "Iterates over a hash.",
+    pages=True,
+    complexity=ITERATION,
+    price=costs.page,
+)
 def do_hscan(context: Context, words: Words) -> list[object]:
     store = context.store
     cursor = read_cursor(words[2], context.store.allows(rules.NEWER_ERRORS))
@@ -274,9 +310,11 @@ def do_hscan(context: Context, words: Words) -> list[object]:
 
 
 @COMMANDS.read(
-    "HRANDFIELD key [count] [WITHVALUES]", "6.2.0", "Returns random fields.",
+    "HRANDFIELD key [count] [WITHVALUES]",
+    "6.2.0",
+    "Returns random fields.",
     price=costs.random_pick,
-)  # fmt: skip
+)
 def do_hrandfield(context: Context, words: Words) -> object:
     count = count_of(words[2]) if len(words) > 2 else 1
     if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHVALUES"):

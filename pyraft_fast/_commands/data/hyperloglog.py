@@ -170,10 +170,17 @@ def _adds_nothing(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "PFADD key [element ...]", "2.8.9", "Adds elements to a HyperLogLog.", level=2,
-    idle=_adds_nothing, fast=True, key_flags="RW insert", argument_steps=300, repeatable=True,
+    "PFADD key [element ...]",
+    "2.8.9",
+    "Adds elements to a HyperLogLog.",
+    level=2,
+    idle=_adds_nothing,
+    fast=True,
+    key_flags="RW insert",
+    argument_steps=300,
+    repeatable=True,
     events=events.if_counted("pfadd"),
-)  # fmt: skip
+)
 def do_pfadd(context: Context, words: Words) -> int:
     store = context.store
     old = store.find_for_write(words[1])
@@ -193,9 +200,15 @@ def do_pfcount(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "PFMERGE destination [source] ...", "2.8.9", "Merges HyperLogLogs into the first.", level=2,
-    access="RW R", key_flags="RW insert", argument_steps=20_000, events=events.always("pfadd"),
-)  # fmt: skip
+    "PFMERGE destination [source] ...",
+    "2.8.9",
+    "Merges HyperLogLogs into the first.",
+    level=2,
+    access="RW R",
+    key_flags="RW insert",
+    argument_steps=20_000,
+    events=events.always("pfadd"),
+)
 def do_pfmerge(context: Context, words: Words) -> bool:
     store = context.store
     found = [store.find_for_write(key) for key in dict.fromkeys(words[1:])]

@@ -57,13 +57,26 @@ def _name_of(kind: type | None) -> str:
 
 
 @COMMANDS.write(
-    "UNLINK key ...", "4.0.0", "Removes keys.", idle=no_keys, grows=False, fast=True,
-    key_flags="RM delete", is_use=False, events=events.deleted,
-)  # fmt: skip
+    "UNLINK key ...",
+    "4.0.0",
+    "Removes keys.",
+    idle=no_keys,
+    grows=False,
+    fast=True,
+    key_flags="RM delete",
+    is_use=False,
+    events=events.deleted,
+)
 @COMMANDS.write(
-    "DEL key ...", "1.0.0", "Removes keys.", idle=no_keys, grows=False, key_flags="RM delete",
-    is_use=False, events=events.deleted,
-)  # fmt: skip
+    "DEL key ...",
+    "1.0.0",
+    "Removes keys.",
+    idle=no_keys,
+    grows=False,
+    key_flags="RM delete",
+    is_use=False,
+    events=events.deleted,
+)
 def do_del(context: Context, words: Words) -> int:
     delete = context.store.delete
     if len(words) == 2:
@@ -89,9 +102,14 @@ def do_type(context: Context, words: Words) -> Status:
 
 
 @COMMANDS.read(
-    "KEYS pattern", "1.0.0", "Returns the keys that match a pattern.",
-    acl="keyspace read dangerous", complexity=ALL_KEYS, price=costs.keyspace, keyspace="list",
-)  # fmt: skip
+    "KEYS pattern",
+    "1.0.0",
+    "Returns the keys that match a pattern.",
+    acl="keyspace read dangerous",
+    complexity=ALL_KEYS,
+    price=costs.keyspace,
+    keyspace="list",
+)
 def do_keys(context: Context, words: Words) -> list[str]:
     keys = context.store.live_keys()
     if words[1] == "*":
@@ -101,9 +119,14 @@ def do_keys(context: Context, words: Words) -> list[str]:
 
 
 @COMMANDS.read(
-    "DBSIZE", "1.0.0", "Counts the keys.", group="server", fast=True, acl="keyspace read",
+    "DBSIZE",
+    "1.0.0",
+    "Counts the keys.",
+    group="server",
+    fast=True,
+    acl="keyspace read",
     keyspace="count",
-)  # fmt: skip
+)
 def do_dbsize(context: Context, words: Words) -> int:
     alone(words)
     return int(context.store.live_count())
@@ -124,18 +147,29 @@ def do_randomkey(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "RENAME key newkey", "1.0.0", "Renames a key.", grows=False, access="RW W",
-    key_flags="RW delete, OW update", events=events.renamed,
-)  # fmt: skip
+    "RENAME key newkey",
+    "1.0.0",
+    "Renames a key.",
+    grows=False,
+    access="RW W",
+    key_flags="RW delete, OW update",
+    events=events.renamed,
+)
 def do_rename(context: Context, words: Words) -> bool:
     _rename(context.store, words[1], words[2], replace=True)
     return True
 
 
 @COMMANDS.write(
-    "RENAMENX key newkey", "1.0.0", "Renames a key if the new name is unused.", grows=False,
-    access="RW W", fast=True, key_flags="RW delete, OW insert", events=events.renamed,
-)  # fmt: skip
+    "RENAMENX key newkey",
+    "1.0.0",
+    "Renames a key if the new name is unused.",
+    grows=False,
+    access="RW W",
+    fast=True,
+    key_flags="RW delete, OW insert",
+    events=events.renamed,
+)
 def do_renamenx(context: Context, words: Words) -> int:
     return 1 if _rename(context.store, words[1], words[2], replace=False) else 0
 
@@ -155,9 +189,15 @@ def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
 
 
 @COMMANDS.write(
-    "COPY source destination [DB index] [REPLACE]", "6.2.0", "Copies a key.", access="R W",
-    key_flags="OW update", complexity=LINEAR, price=costs.all_elements(4), events=events.copied,
-)  # fmt: skip
+    "COPY source destination [DB index] [REPLACE]",
+    "6.2.0",
+    "Copies a key.",
+    access="R W",
+    key_flags="OW update",
+    complexity=LINEAR,
+    price=costs.all_elements(4),
+    events=events.copied,
+)
 def do_copy(context: Context, words: Words) -> int:
     store = context.store
     number, replace, at = store.number, False, 3
@@ -201,9 +241,15 @@ def _give(
 
 
 @COMMANDS.write(
-    "MOVE key db", "1.0.0", "Moves a key to another database.", level=2, grows=False,
-    access="RW", fast=True, events=events.moved_key,
-)  # fmt: skip
+    "MOVE key db",
+    "1.0.0",
+    "Moves a key to another database.",
+    level=2,
+    grows=False,
+    access="RW",
+    fast=True,
+    events=events.moved_key,
+)
 def do_move(context: Context, words: Words) -> int:
     store = context.store
     number = store.databases.find(words[2])
@@ -224,10 +270,17 @@ def do_move(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SWAPDB index1 index2", "4.0.0", "Exchanges two databases.", group="server",
-    level=2, grows=False, fast=True, acl="keyspace write dangerous",
-    group_refusal=not_in_groups, keyspace="swap",
-)  # fmt: skip
+    "SWAPDB index1 index2",
+    "4.0.0",
+    "Exchanges two databases.",
+    group="server",
+    level=2,
+    grows=False,
+    fast=True,
+    acl="keyspace write dangerous",
+    group_refusal=not_in_groups,
+    keyspace="swap",
+)
 def do_swapdb(context: Context, words: Words) -> bool:
     databases = context.store.databases
     one = databases.find(words[1], invalid="invalid first DB index")
@@ -243,9 +296,15 @@ def _check_flush(words: Words) -> None:
 
 
 @COMMANDS.write(
-    "FLUSHDB [ASYNC|SYNC]", "1.0.0", "Removes every key.", group="server", grows=False,
-    acl="keyspace write dangerous", complexity=ALL_KEYS, keyspace="flush",
-)  # fmt: skip
+    "FLUSHDB [ASYNC|SYNC]",
+    "1.0.0",
+    "Removes every key.",
+    group="server",
+    grows=False,
+    acl="keyspace write dangerous",
+    complexity=ALL_KEYS,
+    keyspace="flush",
+)
 def do_flushdb(context: Context, words: Words) -> bool:
     _check_flush(words)
     context.store.flush()
@@ -253,9 +312,15 @@ def do_flushdb(context: Context, words: Words) -> bool:
 
 
 @COMMANDS.write(
-    "FLUSHALL [ASYNC|SYNC]", "1.0.0", "Removes every key of all databases.", group="server",
-    grows=False, acl="keyspace write dangerous", complexity=ALL_KEYS, keyspace="flush",
-)  # fmt: skip
+    "FLUSHALL [ASYNC|SYNC]",
+    "1.0.0",
+    "Removes every key of all databases.",
+    group="server",
+    grows=False,
+    acl="keyspace write dangerous",
+    complexity=ALL_KEYS,
+    keyspace="flush",
+)
 def do_flushall(context: Context, words: Words) -> bool:
     _check_flush(words)
     context.store.databases.flush()
@@ -263,9 +328,14 @@ def do_flushall(context: Context, words: Words) -> bool:
 
 
 @COMMANDS.read(
-    "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0", "Iterates over keys.",
-    pages=True, complexity=ITERATION, price=costs.page, keyspace="page",
-)  # fmt: skip
+    "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]",
+    "2.8.0",
+    "Iterates over keys.",
+    pages=True,
+    complexity=ITERATION,
+    price=costs.page,
+    keyspace="page",
+)
 def do_scan(context: Context, words: Words) -> list[object]:
     store = context.store
     is_newer = context.store.allows(rules.NEWER_ERRORS)
@@ -291,9 +361,14 @@ OBJECT: Final = (
 
 
 @COMMANDS.read(
-    "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]", "2.2.3", "Inspects a key.", access="",
-    acl="", is_use=False, subcommands=OBJECT,
-)  # fmt: skip
+    "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]",
+    "2.2.3",
+    "Inspects a key.",
+    access="",
+    acl="",
+    is_use=False,
+    subcommands=OBJECT,
+)
 def do_object(context: Context, words: Words) -> Reply:
     name = option(words[1])
     if name == "HELP" and len(words) == 2:

@@ -77,9 +77,14 @@ def _last(value: Any) -> Any:
 
 
 @COMMANDS.write(
-    "LPUSH key element ...", "1.0.0", "Prepends elements to a list.", fast=True,
-    key_flags="RW insert", repeatable=True, events=events.always("lpush"),
-)  # fmt: skip
+    "LPUSH key element ...",
+    "1.0.0",
+    "Prepends elements to a list.",
+    fast=True,
+    key_flags="RW insert",
+    repeatable=True,
+    events=events.always("lpush"),
+)
 def do_lpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
@@ -95,9 +100,14 @@ def do_lpush(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "RPUSH key element ...", "1.0.0", "Appends elements to a list.", fast=True,
-    key_flags="RW insert", repeatable=True, events=events.always("rpush"),
-)  # fmt: skip
+    "RPUSH key element ...",
+    "1.0.0",
+    "Appends elements to a list.",
+    fast=True,
+    key_flags="RW insert",
+    repeatable=True,
+    events=events.always("rpush"),
+)
 def do_rpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
@@ -115,26 +125,45 @@ def do_rpush(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "LPUSHX key element ...", "2.2.0", "Prepends to a list if it exists.", fast=True,
-    key_flags="RW insert", repeatable=True, events=events.if_counted("lpush"),
-)  # fmt: skip
+    "LPUSHX key element ...",
+    "2.2.0",
+    "Prepends to a list if it exists.",
+    fast=True,
+    key_flags="RW insert",
+    repeatable=True,
+    events=events.if_counted("lpush"),
+)
 def do_lpushx(context: Context, words: Words) -> int:
     return 0 if _editable(context.store, words[1]) is None else do_lpush(context, words)
 
 
 @COMMANDS.write(
-    "RPUSHX key element ...", "2.2.0", "Appends to a list if it exists.", fast=True,
-    key_flags="RW insert", repeatable=True, events=events.if_counted("rpush"),
-)  # fmt: skip
+    "RPUSHX key element ...",
+    "2.2.0",
+    "Appends to a list if it exists.",
+    fast=True,
+    key_flags="RW insert",
+    repeatable=True,
+    events=events.if_counted("rpush"),
+)
 def do_rpushx(context: Context, words: Words) -> int:
     return 0 if _editable(context.store, words[1]) is None else do_rpush(context, words)
 
 
 @COMMANDS.write(
-    "LPOP key [count]", "1.0.0", "Removes elements from the front.", most=2, idle=missing(nothing),
-    weigh=of_first, grows=False, access="RW", fast=True, key_flags="RW delete", repeatable=True,
+    "LPOP key [count]",
+    "1.0.0",
+    "Removes elements from the front.",
+    most=2,
+    idle=missing(nothing),
+    weigh=of_first,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
     events=events.if_returned("lpop"),
-)  # fmt: skip
+)
 def do_lpop(context: Context, words: Words) -> object:
     store = context.store
     key = words[1]
@@ -150,10 +179,19 @@ def do_lpop(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "RPOP key [count]", "1.0.0", "Removes elements from the end.", most=2, idle=missing(nothing),
-    weigh=of_last, grows=False, access="RW", fast=True, key_flags="RW delete", repeatable=True,
+    "RPOP key [count]",
+    "1.0.0",
+    "Removes elements from the end.",
+    most=2,
+    idle=missing(nothing),
+    weigh=of_last,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
     events=events.if_returned("rpop"),
-)  # fmt: skip
+)
 def do_rpop(context: Context, words: Words) -> object:
     store = context.store
     key = words[1]
@@ -224,9 +262,13 @@ def do_llen(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "LSET key index element", "1.0.0", "Sets an element by its index.", complexity=LINEAR,
-    repeatable=True, events=events.always("lset"),
-)  # fmt: skip
+    "LSET key index element",
+    "1.0.0",
+    "Sets an element by its index.",
+    complexity=LINEAR,
+    repeatable=True,
+    events=events.always("lset"),
+)
 def do_lset(context: Context, words: Words) -> bool:
     value = _list(context.store.edit(words[1], words))
     if value is None:
@@ -246,10 +288,16 @@ def _places(value: Any, wanted: Any, most: int, scan_max: int, backwards: bool) 
 
 
 @COMMANDS.write(
-    "LREM key count element", "1.0.0", "Removes matching elements.", grows=False,
-    key_flags="RW delete", complexity=LINEAR, price=costs.search, repeatable=True,
+    "LREM key count element",
+    "1.0.0",
+    "Removes matching elements.",
+    grows=False,
+    key_flags="RW delete",
+    complexity=LINEAR,
+    price=costs.search,
+    repeatable=True,
     events=events.if_counted("lrem"),
-)  # fmt: skip
+)
 def do_lrem(context: Context, words: Words) -> int:
     store, key, element = context.store, words[1], words[3]
     count = store.behaviour.removal_count(words[2])
@@ -278,9 +326,14 @@ def _replace(store: Store, key: Key, value: Any, items: list[Any]) -> None:
 
 
 @COMMANDS.write(
-    "LTRIM key start stop", "1.0.0", "Keeps a range of a list.", grows=False, key_flags="RW delete",
-    repeatable=True, events=events.always("ltrim"),
-)  # fmt: skip
+    "LTRIM key start stop",
+    "1.0.0",
+    "Keeps a range of a list.",
+    grows=False,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.always("ltrim"),
+)
 def do_ltrim(context: Context, words: Words) -> bool:
     store = context.store
     key = words[1]
@@ -306,10 +359,15 @@ def do_ltrim(context: Context, words: Words) -> bool:
 
 
 @COMMANDS.write(
-    "LINSERT key <BEFORE|AFTER> pivot element", "2.2.0", "Inserts beside an element.",
-    key_flags="RW insert", complexity=LINEAR, price=costs.search, repeatable=True,
+    "LINSERT key <BEFORE|AFTER> pivot element",
+    "2.2.0",
+    "Inserts beside an element.",
+    key_flags="RW insert",
+    complexity=LINEAR,
+    price=costs.search,
+    repeatable=True,
     events=events.if_counted("linsert"),
-)  # fmt: skip
+)
 def do_linsert(context: Context, words: Words) -> int:
     where = option(words[2])
     if where not in ("BEFORE", "AFTER"):
@@ -324,10 +382,15 @@ def do_linsert(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "LMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT>", "6.2.0", "Moves an element.",
-    weigh=of_moved, access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
+    "LMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT>",
+    "6.2.0",
+    "Moves an element.",
+    weigh=of_moved,
+    access="RW W",
+    key_flags="RW delete, RW insert",
+    effects=effects.moved_element,
     events=events.moved_element,
-)  # fmt: skip
+)
 def do_lmove(context: Context, words: Words) -> object:
     ends = option(words[3]), option(words[4])
     if not set(ends) <= {"LEFT", "RIGHT"}:
@@ -336,10 +399,15 @@ def do_lmove(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "RPOPLPUSH source destination", "1.2.0", "Moves the last element to the front of another list.",
-    weigh=of_moved, access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
+    "RPOPLPUSH source destination",
+    "1.2.0",
+    "Moves the last element to the front of another list.",
+    weigh=of_moved,
+    access="RW W",
+    key_flags="RW delete, RW insert",
+    effects=effects.moved_element,
     events=events.moved_element,
-)  # fmt: skip
+)
 def do_rpoplpush(context: Context, words: Words) -> object:
     return _move(context.store, words[1], words[2], from_left=False, to_left=True)
 
@@ -363,9 +431,12 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
 
 
 @COMMANDS.read(
-    "LPOS key element [RANK rank] [COUNT count] [MAXLEN len]", "6.0.6", "Finds an element.",
-    complexity=LINEAR, price=costs.search,
-)  # fmt: skip
+    "LPOS key element [RANK rank] [COUNT count] [MAXLEN len]",
+    "6.0.6",
+    "Finds an element.",
+    complexity=LINEAR,
+    price=costs.search,
+)
 def do_lpos(context: Context, words: Words) -> int | list[int] | None:
     rank, count, most = _lpos_options(words)
     value = _list(context.store.find(words[1]))

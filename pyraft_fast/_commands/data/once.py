@@ -349,9 +349,14 @@ def again(wait: Wait, words: Words, now_ms: int) -> Wait:
         return 1 if key == own else wait.room(key, value)
 
     return Wait(
-        (*wait.keys, own), wait.seconds, wait.otherwise, wait.takes, room, wait.share,
+        (*wait.keys, own),
+        wait.seconds,
+        wait.otherwise,
+        wait.takes,
+        room,
+        wait.share,
         with_deadline(words, until_ms, inside),
-    )  # fmt: skip
+    )
 
 
 def not_wrappable(name: str) -> RaftException:
@@ -360,28 +365,41 @@ def not_wrappable(name: str) -> RaftException:
 
 
 @COMMANDS.write(
-    "RAFT.ONCE session number until command [argument ...]", "0.2.0",
-    "Runs a write once, however often it comes.", level=2, grows=False, fast=True,
-    acl="connection", complexity=INDIRECT,
-)  # fmt: skip
+    "RAFT.ONCE session number until command [argument ...]",
+    "0.2.0",
+    "Runs a write once, however often it comes.",
+    level=2,
+    grows=False,
+    fast=True,
+    acl="connection",
+    complexity=INDIRECT,
+)
 def do_once(context: Context, words: Words) -> object:
     """`until` is in milliseconds on RAFT.CLOCK. The answer is encoded in RESP3."""
     return context.store.databases.once.run(context, words)
 
 
 @COMMANDS.write(
-    "RAFT.END until session ...", "0.2.0", "Ends sessions of RAFT.ONCE.", level=2,
-    grows=False, fast=True, acl="connection",
-)  # fmt: skip
+    "RAFT.END until session ...",
+    "0.2.0",
+    "Ends sessions of RAFT.ONCE.",
+    level=2,
+    grows=False,
+    fast=True,
+    acl="connection",
+)
 def do_end(context: Context, words: Words) -> Status:
     context.store.databases.once.end(integer(words[1]), [str(word) for word in words[2:]])
     return Status("OK")
 
 
 @COMMANDS.read(
-    "RAFT.CLOCK", "0.2.0", "The clock by which RAFT.ONCE judges what comes too late.", fast=True,
+    "RAFT.CLOCK",
+    "0.2.0",
+    "The clock by which RAFT.ONCE judges what comes too late.",
+    fast=True,
     acl="connection",
-)  # fmt: skip
+)
 def do_clock(context: Context, words: Words) -> int:
     now_ms: int = context.store.now_ms
     return now_ms

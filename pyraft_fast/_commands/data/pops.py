@@ -140,20 +140,36 @@ def _pop_or_wait(context: Context, words: Words, kind: tuple[type, ...], pop: Po
 
 
 @COMMANDS.write(
-    "BLPOP key ... timeout", "2.0.0", "Removes the first element of a list, or waits for one.",
-    level=2, idle=_wait_if_empty(LISTS, _keys_before_timeout), give_back=_push_back, grows=False,
-    access="RW", key_flags="RW delete", effects=effects.popped_first, events=events.popped("lpop"),
-)  # fmt: skip
+    "BLPOP key ... timeout",
+    "2.0.0",
+    "Removes the first element of a list, or waits for one.",
+    level=2,
+    idle=_wait_if_empty(LISTS, _keys_before_timeout),
+    give_back=_push_back,
+    grows=False,
+    access="RW",
+    key_flags="RW delete",
+    effects=effects.popped_first,
+    events=events.popped("lpop"),
+)
 def do_blpop(context: Context, words: Words) -> list[object] | Wait:
     found = _pop_or_wait(context, words, LISTS, _from_left)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
 
 @COMMANDS.write(
-    "BRPOP key ... timeout", "2.0.0", "Removes the last element of a list, or waits for one.",
-    level=2, idle=_wait_if_empty(LISTS, _keys_before_timeout), give_back=_push_back, grows=False,
-    access="RW", key_flags="RW delete", effects=effects.popped_first, events=events.popped("rpop"),
-)  # fmt: skip
+    "BRPOP key ... timeout",
+    "2.0.0",
+    "Removes the last element of a list, or waits for one.",
+    level=2,
+    idle=_wait_if_empty(LISTS, _keys_before_timeout),
+    give_back=_push_back,
+    grows=False,
+    access="RW",
+    key_flags="RW delete",
+    effects=effects.popped_first,
+    events=events.popped("rpop"),
+)
 def do_brpop(context: Context, words: Words) -> list[object] | Wait:
     found = _pop_or_wait(context, words, LISTS, _from_right)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
@@ -171,11 +187,17 @@ def _waiting_to_move(words: Words, seconds: float | None) -> Wait:
 
 
 @COMMANDS.write(
-    "BLMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout", "6.2.0",
-    "Moves an element, or waits for one.", level=2, idle=_wait_for_source, may_wait=True,
-    access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
+    "BLMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout",
+    "6.2.0",
+    "Moves an element, or waits for one.",
+    level=2,
+    idle=_wait_for_source,
+    may_wait=True,
+    access="RW W",
+    key_flags="RW delete, RW insert",
+    effects=effects.moved_element,
     events=events.moved_element,
-)  # fmt: skip
+)
 def do_blmove(context: Context, words: Words) -> object:
     if not {option(words[3]), option(words[4])} <= ENDS.keys():
         raise syntax_error()
@@ -185,10 +207,17 @@ def do_blmove(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "BRPOPLPUSH source destination timeout", "2.2.0", "Moves the last element, or waits.", level=2,
-    idle=_wait_for_source, may_wait=True, access="RW W", key_flags="RW delete, RW insert",
-    effects=effects.moved_element, events=events.moved_element,
-)  # fmt: skip
+    "BRPOPLPUSH source destination timeout",
+    "2.2.0",
+    "Moves the last element, or waits.",
+    level=2,
+    idle=_wait_for_source,
+    may_wait=True,
+    access="RW W",
+    key_flags="RW delete, RW insert",
+    effects=effects.moved_element,
+    events=events.moved_element,
+)
 def do_brpoplpush(context: Context, words: Words) -> object:
     seconds = timeout_of(words[3])
     moved = lists.do_rpoplpush(context, words[:3])
@@ -203,22 +232,40 @@ def _add_back(words: Words, answer: Sequence[object]) -> list[list[object]]:
 
 
 @COMMANDS.write(
-    "BZPOPMIN key ... timeout", "5.0.0",
-    "Removes the member with the lowest score, or waits for one.", group="sorted-set", level=2,
-    idle=_wait_if_empty(ZSETS, _keys_before_timeout), give_back=_add_back, grows=False, access="RW",
-    fast=True, key_flags="RW delete", effects=effects.popped_first, events=events.popped("zpopmin"),
-)  # fmt: skip
+    "BZPOPMIN key ... timeout",
+    "5.0.0",
+    "Removes the member with the lowest score, or waits for one.",
+    group="sorted-set",
+    level=2,
+    idle=_wait_if_empty(ZSETS, _keys_before_timeout),
+    give_back=_add_back,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    effects=effects.popped_first,
+    events=events.popped("zpopmin"),
+)
 def do_bzpopmin(context: Context, words: Words) -> list[object] | Wait:
     found = _pop_or_wait(context, words, ZSETS, _lowest)
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
 
 
 @COMMANDS.write(
-    "BZPOPMAX key ... timeout", "5.0.0",
-    "Removes the member with the highest score, or waits for one.", group="sorted-set", level=2,
-    idle=_wait_if_empty(ZSETS, _keys_before_timeout), give_back=_add_back, grows=False, access="RW",
-    fast=True, key_flags="RW delete", effects=effects.popped_first, events=events.popped("zpopmax"),
-)  # fmt: skip
+    "BZPOPMAX key ... timeout",
+    "5.0.0",
+    "Removes the member with the highest score, or waits for one.",
+    group="sorted-set",
+    level=2,
+    idle=_wait_if_empty(ZSETS, _keys_before_timeout),
+    give_back=_add_back,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    effects=effects.popped_first,
+    events=events.popped("zpopmax"),
+)
 def do_bzpopmax(context: Context, words: Words) -> list[object] | Wait:
     found = _pop_or_wait(context, words, ZSETS, _highest)
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
@@ -266,20 +313,32 @@ def _mpop(
 
 
 @COMMANDS.write(
-    "LMPOP numkeys key ... <LEFT|RIGHT> [COUNT count]", "7.0.0",
-    "Removes elements of the first list that has some.", level=2, grows=False, access="RW",
-    key_flags="RW delete", effects=effects.popped_several, events=events.popped_several,
-)  # fmt: skip
+    "LMPOP numkeys key ... <LEFT|RIGHT> [COUNT count]",
+    "7.0.0",
+    "Removes elements of the first list that has some.",
+    level=2,
+    grows=False,
+    access="RW",
+    key_flags="RW delete",
+    effects=effects.popped_several,
+    events=events.popped_several,
+)
 def do_lmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     return _mpop(context, words, LISTS, ENDS)
 
 
 @COMMANDS.write(
-    "ZMPOP numkeys key ... <MIN|MAX> [COUNT count]", "7.0.0",
-    "Removes members of the first sorted set that has some.", group="sorted-set", level=2,
-    grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
+    "ZMPOP numkeys key ... <MIN|MAX> [COUNT count]",
+    "7.0.0",
+    "Removes members of the first sorted set that has some.",
+    group="sorted-set",
+    level=2,
+    grows=False,
+    access="RW",
+    key_flags="RW delete",
+    effects=effects.popped_several,
     events=events.popped_several,
-)  # fmt: skip
+)
 def do_zmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     return _mpop(context, words, ZSETS, SCORES)
 
@@ -295,22 +354,35 @@ def _add_all_back(words: Words, answer: Any) -> list[list[Any]]:
 
 
 @COMMANDS.write(
-    "BLMPOP timeout numkeys key ... <LEFT|RIGHT> [COUNT count]", "7.0.0",
-    "Removes elements of the first list that has some, or waits.", level=2,
-    idle=_wait_if_empty(LISTS, lambda words: _parse_mpop(words, 2)[0]), give_back=_push_all_back,
-    grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
+    "BLMPOP timeout numkeys key ... <LEFT|RIGHT> [COUNT count]",
+    "7.0.0",
+    "Removes elements of the first list that has some, or waits.",
+    level=2,
+    idle=_wait_if_empty(LISTS, lambda words: _parse_mpop(words, 2)[0]),
+    give_back=_push_all_back,
+    grows=False,
+    access="RW",
+    key_flags="RW delete",
+    effects=effects.popped_several,
     events=events.popped_several,
-)  # fmt: skip
+)
 def do_blmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     return _mpop(context, words, LISTS, ENDS)
 
 
 @COMMANDS.write(
-    "BZMPOP timeout numkeys key ... <MIN|MAX> [COUNT count]", "7.0.0",
-    "Removes members of the first sorted set that has some, or waits.", group="sorted-set", level=2,
-    idle=_wait_if_empty(ZSETS, lambda words: _parse_mpop(words, 2)[0]), give_back=_add_all_back,
-    grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
+    "BZMPOP timeout numkeys key ... <MIN|MAX> [COUNT count]",
+    "7.0.0",
+    "Removes members of the first sorted set that has some, or waits.",
+    group="sorted-set",
+    level=2,
+    idle=_wait_if_empty(ZSETS, lambda words: _parse_mpop(words, 2)[0]),
+    give_back=_add_all_back,
+    grows=False,
+    access="RW",
+    key_flags="RW delete",
+    effects=effects.popped_several,
     events=events.popped_several,
-)  # fmt: skip
+)
 def do_bzmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     return _mpop(context, words, ZSETS, SCORES)

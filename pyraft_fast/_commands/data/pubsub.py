@@ -54,9 +54,16 @@ def _run_here_if_alone(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "PUBLISH channel message", "2.0.0", "Sends a message to listeners.", level=2, grows=False,
-    fast=True, channels=slice(1, 2), group_refusal=_too_long_for_groups, idle=_run_here_if_alone,
-)  # fmt: skip
+    "PUBLISH channel message",
+    "2.0.0",
+    "Sends a message to listeners.",
+    level=2,
+    grows=False,
+    fast=True,
+    channels=slice(1, 2),
+    group_refusal=_too_long_for_groups,
+    idle=_run_here_if_alone,
+)
 def do_publish(context: Context, words: Words) -> int:
     """Return the number of subscribers on this node that received the message."""
     channels: Channels = context.store.channels
@@ -67,9 +74,15 @@ def do_publish(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SPUBLISH shardchannel message", "7.0.0", "Sends a message to a sharded channel.", level=2,
-    grows=False, fast=True, channels=slice(1, 2), idle=_run_here_if_alone,
-)  # fmt: skip
+    "SPUBLISH shardchannel message",
+    "7.0.0",
+    "Sends a message to a sharded channel.",
+    level=2,
+    grows=False,
+    fast=True,
+    channels=slice(1, 2),
+    idle=_run_here_if_alone,
+)
 def do_spublish(context: Context, words: Words) -> int:
     count: int = context.store.channels.publish_sharded(str(words[1]), str(words[2]))
     return count
@@ -94,9 +107,13 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.local(
-    "PUBSUB subcommand [argument ...]", "2.8.0", "Tells who listens in the cluster.", acl="",
-    inline=True, subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "PUBSUB subcommand [argument ...]",
+    "2.8.0",
+    "Tells who listens in the cluster.",
+    acl="",
+    inline=True,
+    subcommands=SUBCOMMANDS,
+)
 def do_pubsub(context: Context, words: Words) -> object:
     name, count = option(words[1]), len(words)
     kind = SHARDED if name.startswith("SHARD") else NAMED

@@ -72,9 +72,15 @@ def _has_all(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "SADD key member ...", "1.0.0", "Adds members to a set.", idle=_has_all, fast=True,
-    key_flags="RW insert", repeatable=True, events=events.if_counted("sadd"),
-)  # fmt: skip
+    "SADD key member ...",
+    "1.0.0",
+    "Adds members to a set.",
+    idle=_has_all,
+    fast=True,
+    key_flags="RW insert",
+    repeatable=True,
+    events=events.if_counted("sadd"),
+)
 def do_sadd(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
@@ -89,10 +95,16 @@ def do_sadd(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SREM key member ...", "1.0.0", "Removes members from a set.", idle=has_none(_set_or_view),
-    grows=False, fast=True, key_flags="RW delete", repeatable=True,
+    "SREM key member ...",
+    "1.0.0",
+    "Removes members from a set.",
+    idle=has_none(_set_or_view),
+    grows=False,
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
     events=events.if_counted("srem"),
-)  # fmt: skip
+)
 def do_srem(context: Context, words: Words) -> int:
     store = context.store
     value = _set_or_view(store.edit(words[1], words))
@@ -105,10 +117,18 @@ def do_srem(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SPOP key [count]", "1.0.0", "Removes random members.", idle=missing(nothing), weigh=of_first,
-    grows=False, access="RW", fast=True, key_flags="RW delete", effects=effects.popped_members,
+    "SPOP key [count]",
+    "1.0.0",
+    "Removes random members.",
+    idle=missing(nothing),
+    weigh=of_first,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    effects=effects.popped_members,
     events=events.if_returned("spop"),
-)  # fmt: skip
+)
 def do_spop(context: Context, words: Words) -> object:
     store = context.store
     key = words[1]
@@ -179,10 +199,16 @@ def do_scard(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SMOVE source destination member", "1.0.0", "Moves a member to another set.", grows=False,
-    access="RW W", fast=True, key_flags="RW delete, RW insert", effects=effects.moved_member,
+    "SMOVE source destination member",
+    "1.0.0",
+    "Moves a member to another set.",
+    grows=False,
+    access="RW W",
+    fast=True,
+    key_flags="RW delete, RW insert",
+    effects=effects.moved_member,
     events=events.moved_member,
-)  # fmt: skip
+)
 def do_smove(context: Context, words: Words) -> int:
     store, source, target, member = context.store, words[1], words[2], words[3]
     giver = _set(store.find_for_write(source))
@@ -250,25 +276,34 @@ def _difference(find: Callable[[Hashable], object], keys: Words) -> tuple[RedisS
 
 
 @COMMANDS.read(
-    "SINTER key ...", "1.0.0", "Returns the intersection of sets.", complexity=LINEAR,
+    "SINTER key ...",
+    "1.0.0",
+    "Returns the intersection of sets.",
+    complexity=LINEAR,
     price=costs.intersection,
-)  # fmt: skip
+)
 def do_sinter(context: Context, words: Words) -> SetReply:
     return SetReply(_inter(_operands(context.store.find, words[1:])))
 
 
 @COMMANDS.read(
-    "SUNION key ...", "1.0.0", "Returns the union of sets.", complexity=LINEAR,
+    "SUNION key ...",
+    "1.0.0",
+    "Returns the union of sets.",
+    complexity=LINEAR,
     price=costs.all_elements(4),
-)  # fmt: skip
+)
 def do_sunion(context: Context, words: Words) -> SetReply:
     return SetReply(_union(_operands(context.store.find, words[1:])).items)
 
 
 @COMMANDS.read(
-    "SDIFF key ...", "1.0.0", "Returns the difference of sets.", complexity=LINEAR,
+    "SDIFF key ...",
+    "1.0.0",
+    "Returns the difference of sets.",
+    complexity=LINEAR,
     price=costs.difference,
-)  # fmt: skip
+)
 def do_sdiff(context: Context, words: Words) -> SetReply:
     return SetReply(_difference(context.store.find, words[1:])[1])
 
@@ -279,9 +314,14 @@ def _part(whole: RedisSet, members: list[Hashable]) -> RedisSet:
 
 
 @COMMANDS.write(
-    "SINTERSTORE destination key ...", "1.0.0", "Stores an intersection of sets.", access="W R",
-    complexity=LINEAR, price=costs.intersection, events=events.stores("sinterstore"),
-)  # fmt: skip
+    "SINTERSTORE destination key ...",
+    "1.0.0",
+    "Stores an intersection of sets.",
+    access="W R",
+    complexity=LINEAR,
+    price=costs.intersection,
+    events=events.stores("sinterstore"),
+)
 def do_sinterstore(context: Context, words: Words) -> int:
     store = context.store
     sets = _operands(store.find_source, words[2:])
@@ -289,29 +329,42 @@ def do_sinterstore(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SUNIONSTORE destination key ...", "1.0.0", "Stores a union of sets.", access="W R",
-    key_flags="OW update", complexity=LINEAR, price=costs.all_elements(4),
+    "SUNIONSTORE destination key ...",
+    "1.0.0",
+    "Stores a union of sets.",
+    access="W R",
+    key_flags="OW update",
+    complexity=LINEAR,
+    price=costs.all_elements(4),
     events=events.stores("sunionstore"),
-)  # fmt: skip
+)
 def do_sunionstore(context: Context, words: Words) -> int:
     store = context.store
     return store.put_result(words[1], _union(_operands(store.find_source, words[2:])))
 
 
 @COMMANDS.write(
-    "SDIFFSTORE destination key ...", "1.0.0", "Stores a difference of sets.", access="W R",
-    key_flags="OW update", complexity=LINEAR, price=costs.difference,
+    "SDIFFSTORE destination key ...",
+    "1.0.0",
+    "Stores a difference of sets.",
+    access="W R",
+    key_flags="OW update",
+    complexity=LINEAR,
+    price=costs.difference,
     events=events.stores("sdiffstore"),
-)  # fmt: skip
+)
 def do_sdiffstore(context: Context, words: Words) -> int:
     store = context.store
     return store.put_result(words[1], _part(*_difference(store.find_source, words[2:])))
 
 
 @COMMANDS.read(
-    "SINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.",
-    complexity=LINEAR, price=costs.intersection,
-)  # fmt: skip
+    "SINTERCARD numkeys key ... [LIMIT limit]",
+    "7.0.0",
+    "Counts the common members.",
+    complexity=LINEAR,
+    price=costs.intersection,
+)
 def do_sintercard(context: Context, words: Words) -> int:
     keys_count = integer(words[1], "numkeys should be greater than 0")
     if keys_count <= 0:
@@ -330,9 +383,13 @@ def do_sintercard(context: Context, words: Words) -> int:
 
 
 @COMMANDS.read(
-    "SSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a set.", pages=True,
-    complexity=ITERATION, price=costs.page,
-)  # fmt: skip
+    "SSCAN key cursor [MATCH pattern] [COUNT count]",
+    "2.8.0",
+    "Iterates over a set.",
+    pages=True,
+    complexity=ITERATION,
+    price=costs.page,
+)
 def do_sscan(context: Context, words: Words) -> list[object]:
     store = context.store
     is_newer = context.store.allows(rules.NEWER_ERRORS)

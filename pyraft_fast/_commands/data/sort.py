@@ -218,12 +218,20 @@ def _group_refusal(words: Words) -> str:
 @COMMANDS.write(
     "SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] "
     "[STORE destination]",
-    "1.0.0", "Sorts a list or set; returns or stores the result.", level=2, idle=_without_store,
-    access="R W", acl="write set sortedset list dangerous", key_flags="OW update",
-    complexity=LOG_LINEAR, price=costs.all_elements(40), find_keys=_keys,
-    pattern_option=_pattern_option, group_refusal=_group_refusal,
+    "1.0.0",
+    "Sorts a list or set; returns or stores the result.",
+    level=2,
+    idle=_without_store,
+    access="R W",
+    acl="write set sortedset list dangerous",
+    key_flags="OW update",
+    complexity=LOG_LINEAR,
+    price=costs.all_elements(40),
+    find_keys=_keys,
+    pattern_option=_pattern_option,
+    group_refusal=_group_refusal,
     events=events.may_store(events.LIST, "sortstore"),
-)  # fmt: skip
+)
 def do_sort(context: Context, words: Words) -> int | list[str | None]:
     store = context.store
     request = _read_request(words)
@@ -237,10 +245,15 @@ def do_sort(context: Context, words: Words) -> int | list[str | None]:
 
 
 @COMMANDS.read(
-    "SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]", "7.0.0",
-    "Sorts a list or set.", acl="read set sortedset list dangerous", complexity=LOG_LINEAR,
-    price=costs.all_elements(40), find_keys=_source, pattern_option=_pattern_option,
+    "SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]",
+    "7.0.0",
+    "Sorts a list or set.",
+    acl="read set sortedset list dangerous",
+    complexity=LOG_LINEAR,
+    price=costs.all_elements(40),
+    find_keys=_source,
+    pattern_option=_pattern_option,
     group_refusal=_group_refusal,
-)  # fmt: skip
+)
 def do_sort_ro(context: Context, words: Words) -> list[str | None]:
     return _answer(context.store, words, _read_request(words, may_store=False))

@@ -192,9 +192,15 @@ XGROUP: Final = (
 
 @COMMANDS.write(
     "XGROUP <CREATE|SETID|DESTROY|CREATECONSUMER|DELCONSUMER|HELP> [key] [group] [argument ...]",
-    "5.0.0", "Manages consumer groups.", level=2, grows=growth.of_verbs("CREATE", "CREATECONSUMER"),
-    acl="", repeatable=True, events=events.changed_group, subcommands=XGROUP,
-)  # fmt: skip
+    "5.0.0",
+    "Manages consumer groups.",
+    level=2,
+    grows=growth.of_verbs("CREATE", "CREATECONSUMER"),
+    acl="",
+    repeatable=True,
+    events=events.changed_group,
+    subcommands=XGROUP,
+)
 def do_xgroup(context: Context, words: Words) -> object:
     return COMMANDS["xgroup"].subcommand_in(words).function(context.store, words)
 
@@ -210,9 +216,15 @@ def _none_pending(context: Context, words: Words) -> object:
 
 
 @COMMANDS.write(
-    "XACK key group id ...", "5.0.0", "Acknowledges pending entries.", level=2, idle=_none_pending,
-    grows=False, fast=True, repeatable=True,
-)  # fmt: skip
+    "XACK key group id ...",
+    "5.0.0",
+    "Acknowledges pending entries.",
+    level=2,
+    idle=_none_pending,
+    grows=False,
+    fast=True,
+    repeatable=True,
+)
 def do_xack(context: Context, words: Words) -> int:
     value = stream(context.store.find_for_write(words[1]))
     group = group_of(value, words[2])
@@ -227,9 +239,11 @@ def do_xack(context: Context, words: Words) -> int:
 
 
 @COMMANDS.read(
-    "XPENDING key group [IDLE min-idle-time] [start] [end] [count] [consumer]", "5.0.0",
-    "Lists entries that have not been acknowledged.", price=costs.pending,
-)  # fmt: skip
+    "XPENDING key group [IDLE min-idle-time] [start] [end] [count] [consumer]",
+    "5.0.0",
+    "Lists entries that have not been acknowledged.",
+    price=costs.pending,
+)
 def do_xpending(context: Context, words: Words) -> list[object]:
     if len(words) != 3 and not 6 <= len(words) <= 9:
         raise syntax_error()
@@ -333,9 +347,14 @@ def _ids_in(words: Words, at: int) -> list[int]:
 @COMMANDS.write(
     "XCLAIM key group consumer min-idle-time id ... [IDLE ms] [TIME unix-time-milliseconds] "
     "[RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-    "5.0.0", "Hands pending entries over to another consumer.", level=2, grows=False, fast=True,
-    repeatable=True, events=events.new_consumers,
-)  # fmt: skip
+    "5.0.0",
+    "Hands pending entries over to another consumer.",
+    level=2,
+    grows=False,
+    fast=True,
+    repeatable=True,
+    events=events.new_consumers,
+)
 def do_xclaim(context: Context, words: Words) -> list[object]:
     store = context.store
     value = stream(store.find_for_write(words[1]))
@@ -368,10 +387,16 @@ def do_xclaim(context: Context, words: Words) -> list[object]:
 
 
 @COMMANDS.write(
-    "XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]", "6.2.0",
-    "Claims entries that have been pending for too long.", level=2, grows=False, fast=True,
-    key_flags="RW delete", repeatable=True, events=events.new_consumers,
-)  # fmt: skip
+    "XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]",
+    "6.2.0",
+    "Claims entries that have been pending for too long.",
+    level=2,
+    grows=False,
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.new_consumers,
+)
 def do_xautoclaim(context: Context, words: Words) -> list[object]:
     store = context.store
     idle_ms = integer(words[4], "Invalid min-idle-time argument for XAUTOCLAIM")

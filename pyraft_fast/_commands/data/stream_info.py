@@ -154,13 +154,16 @@ SUBCOMMANDS: Final = (
     sub("GROUPS key", "Describes the groups of a stream.", _of_groups),
     sub("CONSUMERS key group", "Describes the consumers of a group.", _of_consumers),
     sub("HELP", "Lists the subcommands.", acl="stream"),
-)  # fmt: skip
+)
 
 
 @COMMANDS.read(
-    "XINFO <STREAM|GROUPS|CONSUMERS|HELP> [key] [group] [FULL] [COUNT count]", "5.0.0",
-    "Describes a stream, its groups, or their consumers.", acl="", subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "XINFO <STREAM|GROUPS|CONSUMERS|HELP> [key] [group] [FULL] [COUNT count]",
+    "5.0.0",
+    "Describes a stream, its groups, or their consumers.",
+    acl="",
+    subcommands=SUBCOMMANDS,
+)
 def do_xinfo(context: Context, words: Words) -> object:
     if option(words[1]) == "HELP":
         if len(words) > 2:

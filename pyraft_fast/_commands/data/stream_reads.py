@@ -138,9 +138,12 @@ def _last_id(store: Store, value: Stream | None, word: Any) -> int:
 
 
 @COMMANDS.read(
-    "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...", "5.0.0",
-    "Returns the entries after an id, or waits for new ones.", keys=_KEYS, waits_if=_blocks,
-)  # fmt: skip
+    "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...",
+    "5.0.0",
+    "Returns the entries after an id, or waits for new ones.",
+    keys=_KEYS,
+    waits_if=_blocks,
+)
 def do_xread(context: Context, words: Words) -> ByKey | NilArray | Wait:
     asked = _asked(context.store, words, False)
     values, ids = [], []
@@ -252,11 +255,18 @@ def _estimate(context: Context, words: Words) -> int:
 @COMMANDS.write(
     "XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key ... "
     "id ...",
-    "5.0.0", "Returns new entries for a consumer of a group, or waits for some.", keys=_KEYS,
-    level=2, idle=_nothing_new, weigh=_estimate, grows=False, access="R",
+    "5.0.0",
+    "Returns new entries for a consumer of a group, or waits for some.",
+    keys=_KEYS,
+    level=2,
+    idle=_nothing_new,
+    weigh=_estimate,
+    grows=False,
+    access="R",
     effects=effects.group_read,
-    waits_if=_blocks, events=events.new_consumers,
-)  # fmt: skip
+    waits_if=_blocks,
+    events=events.new_consumers,
+)
 def do_xreadgroup(context: Context, words: Words) -> ByKey | NilArray | Wait:
     asked, store = _asked(context.store, words, True), context.store
     found = ByKey()

@@ -157,9 +157,14 @@ def _next_id(value: Stream, wanted: int, is_open: bool, now_ms: int) -> int:
 
 
 @COMMANDS.write(
-    "XADD key [NOMKSTREAM] [MAXLEN|MINID threshold] [LIMIT count] <*|id> field value ...", "5.0.0",
-    "Appends an entry to a stream.", level=2, fast=True, repeatable=True, events=events.added_entry,
-)  # fmt: skip
+    "XADD key [NOMKSTREAM] [MAXLEN|MINID threshold] [LIMIT count] <*|id> field value ...",
+    "5.0.0",
+    "Appends an entry to a stream.",
+    level=2,
+    fast=True,
+    repeatable=True,
+    events=events.added_entry,
+)
 def do_xadd(context: Context, words: Words) -> str | None:
     options = _PLAIN if words[2] == "*" else _options(words, True)
     fields = list(words[options.end + 1 :])
@@ -186,10 +191,15 @@ def do_xadd(context: Context, words: Words) -> str | None:
 
 
 @COMMANDS.write(
-    "XTRIM key <MAXLEN|MINID> threshold [LIMIT count]", "5.0.0",
-    "Removes the oldest entries of a stream.", level=2, grows=False, key_flags="RW delete",
-    repeatable=True, events=events.if_counted("xtrim"),
-)  # fmt: skip
+    "XTRIM key <MAXLEN|MINID> threshold [LIMIT count]",
+    "5.0.0",
+    "Removes the oldest entries of a stream.",
+    level=2,
+    grows=False,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_counted("xtrim"),
+)
 def do_xtrim(context: Context, words: Words) -> int:
     trim = _options(words, False).trim
     value = stream(context.store.find_for_write(words[1]))
@@ -197,9 +207,16 @@ def do_xtrim(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "XDEL key id ...", "5.0.0", "Removes entries of a stream.", level=2, grows=False, fast=True,
-    key_flags="RW delete", repeatable=True, events=events.if_counted("xdel"),
-)  # fmt: skip
+    "XDEL key id ...",
+    "5.0.0",
+    "Removes entries of a stream.",
+    level=2,
+    grows=False,
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_counted("xdel"),
+)
 def do_xdel(context: Context, words: Words) -> int:
     value = stream(context.store.find_for_write(words[1]))
     if value is None:
@@ -208,10 +225,14 @@ def do_xdel(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]", "5.0.0",
-    "Sets the last id of a stream.", level=2, fast=True, repeatable=True,
+    "XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]",
+    "5.0.0",
+    "Sets the last id of a stream.",
+    level=2,
+    fast=True,
+    repeatable=True,
     events=events.always("xsetid"),
-)  # fmt: skip
+)
 def do_xsetid(context: Context, words: Words) -> bool:
     last_id, added, deleted_id = read_id(words[2]), -1, 0
     for at in range(3, len(words), 2):

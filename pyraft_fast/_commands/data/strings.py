@@ -175,10 +175,17 @@ def _on_set(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
 @COMMANDS.write(
     "SET key value [NX|XX] [IFEQ old] [IFNE old] [GET] [EX seconds] [PX ms] [EXAT time] "
     "[PXAT ms-time] [KEEPTTL]",
-    "1.0.0", "Sets a string.", idle=_already_set, idle_if=_has_nx, idle_least=4,
+    "1.0.0",
+    "Sets a string.",
+    idle=_already_set,
+    idle_if=_has_nx,
+    idle_least=4,
     weigh=_estimate_set,
-    weigh_least=4, key_flags="OW update", access_for=_set_access, events=events.Rule(_on_set),
-)  # fmt: skip
+    weigh_least=4,
+    key_flags="OW update",
+    access_for=_set_access,
+    events=events.Rule(_on_set),
+)
 def do_set(context: Context, words: Words) -> str | bool | None:
     key = words[1]
     store = context.store
@@ -260,26 +267,36 @@ def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, obje
 _UNTIMED_OPTIONS: Final = frozenset({"KEEPTTL", "PERSIST"})
 _ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
     "set": {
-        "NX": {"XX", *_COMPARISONS}, "XX": {"NX", *_COMPARISONS}, "GET": set(), "KEEPTTL": set(),
-        "IFEQ": {"NX", "XX", *_COMPARISONS}, "IFNE": {"NX", "XX", *_COMPARISONS},
+        "NX": {"XX", *_COMPARISONS},
+        "XX": {"NX", *_COMPARISONS},
+        "GET": set(),
+        "KEEPTTL": set(),
+        "IFEQ": {"NX", "XX", *_COMPARISONS},
+        "IFNE": {"NX", "XX", *_COMPARISONS},
     },
     "msetex": {"NX": {"XX"}, "XX": {"NX"}, "KEEPTTL": set()},
     "getex": {"PERSIST": set()},
-}  # fmt: skip
+}
 
 
 @COMMANDS.write(
-    "SETEX key seconds value", "2.0.0", "Sets a string with a time to live.", key_flags="OW update",
+    "SETEX key seconds value",
+    "2.0.0",
+    "Sets a string with a time to live.",
+    key_flags="OW update",
     events=events.set_expiring,
-)  # fmt: skip
+)
 def do_setex(context: Context, words: Words) -> bool:
     return _set_until(context.store, words, "EX", "setex")
 
 
 @COMMANDS.write(
-    "PSETEX key milliseconds value", "2.6.0", "Sets a string with a time to live.",
-    key_flags="OW update", events=events.set_expiring,
-)  # fmt: skip
+    "PSETEX key milliseconds value",
+    "2.6.0",
+    "Sets a string with a time to live.",
+    key_flags="OW update",
+    events=events.set_expiring,
+)
 def do_psetex(context: Context, words: Words) -> bool:
     return _set_until(context.store, words, "PX", "psetex")
 
@@ -292,9 +309,14 @@ def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
 
 
 @COMMANDS.write(
-    "SETNX key value", "1.0.0", "Sets a key if it does not exist.", idle=present, fast=True,
-    key_flags="OW insert", events=events.if_counted("set"),
-)  # fmt: skip
+    "SETNX key value",
+    "1.0.0",
+    "Sets a key if it does not exist.",
+    idle=present,
+    fast=True,
+    key_flags="OW insert",
+    events=events.if_counted("set"),
+)
 def do_setnx(context: Context, words: Words) -> int:
     store = context.store
     if store.has_for_write(words[1]):
@@ -304,9 +326,14 @@ def do_setnx(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "GETSET key value", "1.0.0", "Sets a string and returns the old one.", weigh=of_old_and_new,
-    access="RW", fast=True, events=events.always("set"),
-)  # fmt: skip
+    "GETSET key value",
+    "1.0.0",
+    "Sets a string and returns the old one.",
+    weigh=of_old_and_new,
+    access="RW",
+    fast=True,
+    events=events.always("set"),
+)
 def do_getset(context: Context, words: Words) -> str | None:
     store = context.store
     old = _old(store, words[1])
@@ -315,9 +342,17 @@ def do_getset(context: Context, words: Words) -> str | None:
 
 
 @COMMANDS.write(
-    "GETDEL key", "6.2.0", "Returns a string and removes its key.", idle=missing(nothing),
-    weigh=of_old, grows=False, access="RW", fast=True, key_flags="RW delete", events=events.deleted,
-)  # fmt: skip
+    "GETDEL key",
+    "6.2.0",
+    "Returns a string and removes its key.",
+    idle=missing(nothing),
+    weigh=of_old,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    events=events.deleted,
+)
 def do_getdel(context: Context, words: Words) -> str | None:
     store = context.store
     old = _old(store, words[1])
@@ -327,10 +362,15 @@ def do_getdel(context: Context, words: Words) -> str | None:
 
 
 @COMMANDS.write(
-    "GETEX key [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [PERSIST]", "6.2.0",
-    "Returns a string and sets its expiry time.", weigh=of_old, grows=False, access="RW", fast=True,
+    "GETEX key [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [PERSIST]",
+    "6.2.0",
+    "Returns a string and sets its expiry time.",
+    weigh=of_old,
+    grows=False,
+    access="RW",
+    fast=True,
     events=events.getex,
-)  # fmt: skip
+)
 def do_getex(context: Context, words: Words) -> str | None:
     store = context.store
     key = words[1]
@@ -359,9 +399,13 @@ def do_mget(context: Context, words: Words) -> list[str | None]:
 
 
 @COMMANDS.write(
-    "MSET key value ...", "1.0.1", "Sets strings.", keys=PAIRS, key_flags="OW update",
+    "MSET key value ...",
+    "1.0.1",
+    "Sets strings.",
+    keys=PAIRS,
+    key_flags="OW update",
     events=events.set_several,
-)  # fmt: skip
+)
 def do_mset(context: Context, words: Words) -> bool:
     if len(words) % 2 == 0:
         raise arity_error("mset")
@@ -379,9 +423,13 @@ def do_mset(context: Context, words: Words) -> bool:
 
 
 @COMMANDS.write(
-    "MSETNX key value ...", "1.0.1", "Sets strings if none of the keys exists.", keys=PAIRS,
-    key_flags="OW insert", events=events.set_several,
-)  # fmt: skip
+    "MSETNX key value ...",
+    "1.0.1",
+    "Sets strings if none of the keys exists.",
+    keys=PAIRS,
+    key_flags="OW insert",
+    events=events.set_several,
+)
 def do_msetnx(context: Context, words: Words) -> int:
     if len(words) % 2 == 0:
         raise arity_error("msetnx")
@@ -405,9 +453,13 @@ def _on_msetex(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
 @COMMANDS.write(
     "MSETEX numkeys key value ... [NX|XX] [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] "
     "[KEEPTTL]",
-    "8.4.0", "Sets strings with one expiry time.", level=4, keys=Keys(count_at=1, count_step=2),
-    key_flags="OW update", events=events.Rule(_on_msetex),
-)  # fmt: skip
+    "8.4.0",
+    "Sets strings with one expiry time.",
+    level=4,
+    keys=Keys(count_at=1, count_step=2),
+    key_flags="OW update",
+    events=events.Rule(_on_msetex),
+)
 def do_msetex(context: Context, words: Words) -> int:
     store = context.store
     end = 2 + 2 * integer(words[1], "invalid numkeys value")
@@ -426,18 +478,32 @@ def do_msetex(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "DELIFEQ key value", "9.0.0", "Removes a key if it holds this string.", level=4, grows=False,
-    access="RW", fast=True, key_flags="RM delete", events=events.removed,
-)  # fmt: skip
+    "DELIFEQ key value",
+    "9.0.0",
+    "Removes a key if it holds this string.",
+    level=4,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RM delete",
+    events=events.removed,
+)
 def do_delifeq(context: Context, words: Words) -> int:
     store = context.store
     return int(_passes("IFEQ", store.find(words[1]), words[2]) and store.delete(words[1]))
 
 
 @COMMANDS.write(
-    "DELEX key [IFEQ value] [IFNE value]", "8.4.0", "Removes a key, depending on its string.",
-    level=4, grows=False, access="RW", fast=True, key_flags="RW delete", events=events.removed,
-)  # fmt: skip
+    "DELEX key [IFEQ value] [IFNE value]",
+    "8.4.0",
+    "Removes a key, depending on its string.",
+    level=4,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    events=events.removed,
+)
 def do_delex(context: Context, words: Words) -> int:
     store = context.store
     if len(words) not in (2, 4):
@@ -454,9 +520,14 @@ def do_delex(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "APPEND key value", "2.0.0", "Appends to a string.", fast=True, key_flags="RW insert",
-    repeatable=True, events=events.always("append"),
-)  # fmt: skip
+    "APPEND key value",
+    "2.0.0",
+    "Appends to a string.",
+    fast=True,
+    key_flags="RW insert",
+    repeatable=True,
+    events=events.always("append"),
+)
 def do_append(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
@@ -502,9 +573,13 @@ def do_getrange(context: Context, words: Words) -> str:
 
 
 @COMMANDS.write(
-    "SETRANGE key offset value", "2.2.0", "Overwrites bytes of a string.", pads=True,
-    repeatable=True, events=events.set_range,
-)  # fmt: skip
+    "SETRANGE key offset value",
+    "2.2.0",
+    "Overwrites bytes of a string.",
+    pads=True,
+    repeatable=True,
+    events=events.set_range,
+)
 def do_setrange(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
@@ -521,9 +596,13 @@ def do_setrange(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "INCR key", "1.0.0", "Adds one to an integer.", access="RW", fast=True,
+    "INCR key",
+    "1.0.0",
+    "Adds one to an integer.",
+    access="RW",
+    fast=True,
     events=events.always("incrby"),
-)  # fmt: skip
+)
 def do_incr(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
@@ -541,25 +620,37 @@ def do_incr(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "DECR key", "1.0.0", "Subtracts one from an integer.", access="RW", fast=True,
+    "DECR key",
+    "1.0.0",
+    "Subtracts one from an integer.",
+    access="RW",
+    fast=True,
     events=events.always("incrby"),
-)  # fmt: skip
+)
 def do_decr(context: Context, words: Words) -> int:
     return _add(context.store, words[1], -1)
 
 
 @COMMANDS.write(
-    "INCRBY key increment", "1.0.0", "Adds to an integer.", access="RW", fast=True,
+    "INCRBY key increment",
+    "1.0.0",
+    "Adds to an integer.",
+    access="RW",
+    fast=True,
     events=events.always("incrby"),
-)  # fmt: skip
+)
 def do_incrby(context: Context, words: Words) -> int:
     return _add(context.store, words[1], integer(words[2]))
 
 
 @COMMANDS.write(
-    "DECRBY key decrement", "1.0.0", "Subtracts from an integer.", access="RW", fast=True,
+    "DECRBY key decrement",
+    "1.0.0",
+    "Subtracts from an integer.",
+    access="RW",
+    fast=True,
     events=events.always("incrby"),
-)  # fmt: skip
+)
 def do_decrby(context: Context, words: Words) -> int:
     amount = integer(words[2])
     if amount == INT64_MIN:
@@ -577,9 +668,14 @@ def _add(store: Store, key: Key, amount: int) -> int:
 
 
 @COMMANDS.write(
-    "INCRBYFLOAT key increment", "2.6.0", "Adds to a number.", access="RW", fast=True,
-    argument_steps=500, events=events.always("incrbyfloat"),
-)  # fmt: skip
+    "INCRBYFLOAT key increment",
+    "2.6.0",
+    "Adds to a number.",
+    access="RW",
+    fast=True,
+    argument_steps=500,
+    events=events.always("incrbyfloat"),
+)
 def do_incrbyfloat(context: Context, words: Words) -> str:
     store = context.store
     key = words[1]

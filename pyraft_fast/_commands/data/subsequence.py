@@ -129,10 +129,13 @@ def _count(table: bytes, to: int) -> int:
 
 
 @COMMANDS.read(
-    "LCS key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", "7.0.0",
-    "Returns the longest common subsequence of two strings.", keys=Keys(1, 2, 1),
-    complexity="O(N*M), where N and M are the lengths of the strings", price=costs.subsequence,
-)  # fmt: skip
+    "LCS key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]",
+    "7.0.0",
+    "Returns the longest common subsequence of two strings.",
+    keys=Keys(1, 2, 1),
+    complexity="O(N*M), where N and M are the lengths of the strings",
+    price=costs.subsequence,
+)
 def do_lcs(context: Context, words: Words) -> Reply:
     values = [context.store.find(key) for key in words[1:3]]
     if not all(value is None or is_string(value) for value in values):

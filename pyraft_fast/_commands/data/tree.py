@@ -107,9 +107,13 @@ def _entries(words: Words, depth: int) -> TreeNode:
 
 
 @COMMANDS.read(
-    "TGET path [attribute]", "0.1.0", "Returns attributes of a tree node.", most=2,
-    has_any_key=True, group_refusal=not_in_groups,
-)  # fmt: skip
+    "TGET path [attribute]",
+    "0.1.0",
+    "Returns attributes of a tree node.",
+    most=2,
+    has_any_key=True,
+    group_refusal=not_in_groups,
+)
 def do_tget(context: Context, words: Words) -> str:
     names = _names(words[1])
     if not names:
@@ -127,9 +131,12 @@ def do_tget(context: Context, words: Words) -> str:
 
 
 @COMMANDS.write(
-    "TSET path attribute [value ...]", "0.1.0", "Sets attributes of a tree node.", has_any_key=True,
+    "TSET path attribute [value ...]",
+    "0.1.0",
+    "Sets attributes of a tree node.",
+    has_any_key=True,
     group_refusal=not_in_groups,
-)  # fmt: skip
+)
 def do_tset(context: Context, words: Words) -> bool:
     names = _names(words[1])
     if not names:
@@ -143,9 +150,13 @@ def do_tset(context: Context, words: Words) -> bool:
 
 
 @COMMANDS.read(
-    "TLS [path]", "0.1.0", "Lists the children of a tree node.", most=1, has_any_key=True,
+    "TLS [path]",
+    "0.1.0",
+    "Lists the children of a tree node.",
+    most=1,
+    has_any_key=True,
     group_refusal=not_in_groups,
-)  # fmt: skip
+)
 def do_tls(context: Context, words: Words) -> list[str]:
     names = _names(words[1]) if len(words) > 1 else []
     if names:
@@ -155,9 +166,12 @@ def do_tls(context: Context, words: Words) -> list[str]:
 
 
 @COMMANDS.write(
-    "TMK path [attribute value ...]", "0.1.0", "Creates a tree node.", has_any_key=True,
+    "TMK path [attribute value ...]",
+    "0.1.0",
+    "Creates a tree node.",
+    has_any_key=True,
     group_refusal=not_in_groups,
-)  # fmt: skip
+)
 def do_tmk(context: Context, words: Words) -> bool:
     names = _names(words[1])
     store = context.store
@@ -179,9 +193,13 @@ def do_tmk(context: Context, words: Words) -> bool:
 
 
 @COMMANDS.write(
-    "TRM path [attribute ...]", "0.1.0", "Removes a tree node or attributes of it.", grows=False,
-    has_any_key=True, group_refusal=not_in_groups,
-)  # fmt: skip
+    "TRM path [attribute ...]",
+    "0.1.0",
+    "Removes a tree node or attributes of it.",
+    grows=False,
+    has_any_key=True,
+    group_refusal=not_in_groups,
+)
 def do_trm(context: Context, words: Words) -> bool:
     names = _names(words[1])
     store = context.store

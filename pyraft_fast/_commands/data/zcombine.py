@@ -213,34 +213,49 @@ def _reply(result: SortedSet, has_scores: bool) -> Pairs | list[str]:
 
 
 @COMMANDS.read(
-    "ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]", "6.2.0",
-    "Returns the union of sets.", complexity=LOG_LINEAR, price=costs.all_elements(40),
-)  # fmt: skip
+    "ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
+    "6.2.0",
+    "Returns the union of sets.",
+    complexity=LOG_LINEAR,
+    price=costs.all_elements(40),
+)
 def do_zunion(context: Context, words: Words) -> Pairs | list[str]:
     return _reply(*_combined(context.store.find, words, 1, _union))
 
 
 @COMMANDS.read(
-    "ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]", "6.2.0",
-    "Returns the intersection of sets.", complexity=LOG_LINEAR, price=costs.intersection,
-)  # fmt: skip
+    "ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
+    "6.2.0",
+    "Returns the intersection of sets.",
+    complexity=LOG_LINEAR,
+    price=costs.intersection,
+)
 def do_zinter(context: Context, words: Words) -> Pairs | list[str]:
     return _reply(*_combined(context.store.find, words, 1, _inter))
 
 
 @COMMANDS.read(
-    "ZDIFF numkeys key ... [WITHSCORES]", "6.2.0", "Returns the difference of sets.",
-    complexity=LOG_LINEAR, price=costs.difference,
-)  # fmt: skip
+    "ZDIFF numkeys key ... [WITHSCORES]",
+    "6.2.0",
+    "Returns the difference of sets.",
+    complexity=LOG_LINEAR,
+    price=costs.difference,
+)
 def do_zdiff(context: Context, words: Words) -> Pairs | list[str]:
     return _reply(*_difference(context.store.find, words, 1, frozenset({"WITHSCORES"})))
 
 
 @COMMANDS.write(
     "ZUNIONSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>]",
-    "2.0.0", "Stores a union of sorted sets.", level=2, access="W R", key_flags="OW update",
-    complexity=LOG_LINEAR, price=costs.all_elements(40), events=events.stores("zunionstore"),
-)  # fmt: skip
+    "2.0.0",
+    "Stores a union of sorted sets.",
+    level=2,
+    access="W R",
+    key_flags="OW update",
+    complexity=LOG_LINEAR,
+    price=costs.all_elements(40),
+    events=events.stores("zunionstore"),
+)
 def do_zunionstore(context: Context, words: Words) -> int:
     store = context.store
     return store.put_result(words[1], _combined(store.find_source, words, 2, _union)[0])
@@ -248,28 +263,43 @@ def do_zunionstore(context: Context, words: Words) -> int:
 
 @COMMANDS.write(
     "ZINTERSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>]",
-    "2.0.0", "Stores an intersection of sorted sets.", level=2, access="W R", key_flags="OW update",
-    complexity=LOG_LINEAR, price=costs.intersection, events=events.stores("zinterstore"),
-)  # fmt: skip
+    "2.0.0",
+    "Stores an intersection of sorted sets.",
+    level=2,
+    access="W R",
+    key_flags="OW update",
+    complexity=LOG_LINEAR,
+    price=costs.intersection,
+    events=events.stores("zinterstore"),
+)
 def do_zinterstore(context: Context, words: Words) -> int:
     store = context.store
     return store.put_result(words[1], _combined(store.find_source, words, 2, _inter)[0])
 
 
 @COMMANDS.write(
-    "ZDIFFSTORE destination numkeys key ...", "6.2.0", "Stores a difference of sorted sets.",
-    level=2, access="W R", key_flags="OW update", complexity=LOG_LINEAR, price=costs.difference,
+    "ZDIFFSTORE destination numkeys key ...",
+    "6.2.0",
+    "Stores a difference of sorted sets.",
+    level=2,
+    access="W R",
+    key_flags="OW update",
+    complexity=LOG_LINEAR,
+    price=costs.difference,
     events=events.stores("zdiffstore"),
-)  # fmt: skip
+)
 def do_zdiffstore(context: Context, words: Words) -> int:
     store = context.store
     return store.put_result(words[1], _difference(store.find_source, words, 2, frozenset())[0])
 
 
 @COMMANDS.read(
-    "ZINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.",
-    complexity=LOG_LINEAR, price=costs.intersection,
-)  # fmt: skip
+    "ZINTERCARD numkeys key ... [LIMIT limit]",
+    "7.0.0",
+    "Counts the common members.",
+    complexity=LOG_LINEAR,
+    price=costs.intersection,
+)
 def do_zintercard(context: Context, words: Words) -> int:
     keys, rest = _read_keys(words, 1)
     known = _operands(context.store.find, keys)
@@ -280,10 +310,16 @@ def do_zintercard(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "6.2.0",
-    "Stores a range of a sorted set.", level=2, access="W R", key_flags="OW update",
-    complexity=LOG_LINEAR, price=costs.stored, events=events.stores("zrangestore"),
-)  # fmt: skip
+    "ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
+    "6.2.0",
+    "Stores a range of a sorted set.",
+    level=2,
+    access="W R",
+    key_flags="OW update",
+    complexity=LOG_LINEAR,
+    price=costs.stored,
+    events=events.stores("zrangestore"),
+)
 def do_zrangestore(context: Context, words: Words) -> int:
     if any(option(word) == "WITHSCORES" for word in words[5:]):
         raise syntax_error()

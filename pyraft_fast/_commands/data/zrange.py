@@ -185,9 +185,10 @@ _BOUNDS: Final[dict[str, tuple[Any, Any]]] = {
 
 
 @COMMANDS.read(
-    "ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "1.2.0",
+    "ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
+    "1.2.0",
     "Returns a range.",
-)  # fmt: skip
+)
 def do_zrange(context: Context, words: Words) -> Any:
     return _range(context, words, "RANK", backwards=False, modern=True)
 
@@ -198,17 +199,19 @@ def do_zrevrange(context: Context, words: Words) -> Sequence[str | float]:
 
 
 @COMMANDS.read(
-    "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]", "1.0.5",
+    "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]",
+    "1.0.5",
     "Returns a range by score.",
-)  # fmt: skip
+)
 def do_zrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "SCORE", backwards=False)
 
 
 @COMMANDS.read(
-    "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]", "2.2.0",
+    "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]",
+    "2.2.0",
     "Returns a range by score, in reverse.",
-)  # fmt: skip
+)
 def do_zrevrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "SCORE", backwards=True)
 
@@ -219,9 +222,10 @@ def do_zrangebylex(context: Context, words: Words) -> Sequence[str | float]:
 
 
 @COMMANDS.read(
-    "ZREVRANGEBYLEX key max min [LIMIT offset count]", "2.8.9",
+    "ZREVRANGEBYLEX key max min [LIMIT offset count]",
+    "2.8.9",
     "Returns a lexical range in reverse.",
-)  # fmt: skip
+)
 def do_zrevrangebylex(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "LEX", backwards=True)
 
@@ -258,9 +262,14 @@ def _remove(store: Store, key: Key, value: Ranked, start: int, stop: int) -> int
 
 
 @COMMANDS.write(
-    "ZREMRANGEBYRANK key start stop", "2.0.0", "Removes a range of ranks.", grows=False,
-    key_flags="RW delete", repeatable=True, events=events.if_counted("zremrangebyrank"),
-)  # fmt: skip
+    "ZREMRANGEBYRANK key start stop",
+    "2.0.0",
+    "Removes a range of ranks.",
+    grows=False,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_counted("zremrangebyrank"),
+)
 def do_zremrangebyrank(context: Context, words: Words) -> int:
     first, last = integer(words[2]), integer(words[3])
     value = zset_or_view(context.store.edit(words[1]))
@@ -279,16 +288,26 @@ def _remove_by(context: Context, words: Words, by: str) -> int:
 
 
 @COMMANDS.write(
-    "ZREMRANGEBYSCORE key min max", "1.2.0", "Removes a range of scores.", grows=False,
-    key_flags="RW delete", repeatable=True, events=events.if_counted("zremrangebyscore"),
-)  # fmt: skip
+    "ZREMRANGEBYSCORE key min max",
+    "1.2.0",
+    "Removes a range of scores.",
+    grows=False,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_counted("zremrangebyscore"),
+)
 def do_zremrangebyscore(context: Context, words: Words) -> int:
     return _remove_by(context, words, "SCORE")
 
 
 @COMMANDS.write(
-    "ZREMRANGEBYLEX key min max", "2.8.9", "Removes a lexical range.", grows=False,
-    key_flags="RW delete", repeatable=True, events=events.if_counted("zremrangebylex"),
-)  # fmt: skip
+    "ZREMRANGEBYLEX key min max",
+    "2.8.9",
+    "Removes a lexical range.",
+    grows=False,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_counted("zremrangebylex"),
+)
 def do_zremrangebylex(context: Context, words: Words) -> int:
     return _remove_by(context, words, "LEX")

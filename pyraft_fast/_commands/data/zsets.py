@@ -58,9 +58,13 @@ def zset_or_view(value: object) -> Ranked | None:
 
 
 @COMMANDS.write(
-    "ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member ...", "1.2.0", "Adds members.", fast=True,
-    repeatable=True, events=events.added_scores,
-)  # fmt: skip
+    "ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member ...",
+    "1.2.0",
+    "Adds members.",
+    fast=True,
+    repeatable=True,
+    events=events.added_scores,
+)
 def do_zadd(context: Context, words: Words) -> int | float | None:
     store = context.store
     key = words[1]
@@ -132,9 +136,14 @@ def _allowed(options: set[str], old: float | None, score: float) -> bool:
 
 
 @COMMANDS.write(
-    "ZINCRBY key increment member", "1.2.0", "Adds to a score.", access="RW", fast=True,
-    repeatable=True, events=events.added_scores,
-)  # fmt: skip
+    "ZINCRBY key increment member",
+    "1.2.0",
+    "Adds to a score.",
+    access="RW",
+    fast=True,
+    repeatable=True,
+    events=events.added_scores,
+)
 def do_zincrby(context: Context, words: Words) -> float:
     store, key, member = context.store, words[1], words[3]
     if option(words[2]) in _ZADD_OPTIONS:  # Redis parses it as ZADD with INCR
@@ -157,9 +166,16 @@ def _scores(value: Any) -> Any:
 
 
 @COMMANDS.write(
-    "ZREM key member ...", "1.2.0", "Removes members.", idle=has_none(_scores), grows=False,
-    fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("zrem"),
-)  # fmt: skip
+    "ZREM key member ...",
+    "1.2.0",
+    "Removes members.",
+    idle=has_none(_scores),
+    grows=False,
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_counted("zrem"),
+)
 def do_zrem(context: Context, words: Words) -> int:
     store = context.store
     value = zset_or_view(store.edit(words[1], words))
@@ -204,35 +220,55 @@ def _rank(store: Store, words: Words, from_highest: bool) -> Reply:
 
 
 @COMMANDS.read(
-    "ZRANK key member [WITHSCORE]", "2.0.0", "Returns a member's rank from the lowest score.",
+    "ZRANK key member [WITHSCORE]",
+    "2.0.0",
+    "Returns a member's rank from the lowest score.",
     fast=True,
-)  # fmt: skip
+)
 def do_zrank(context: Context, words: Words) -> Reply:
     return _rank(context.store, words, False)
 
 
 @COMMANDS.read(
-    "ZREVRANK key member [WITHSCORE]", "2.0.0", "Returns a member's rank from the highest score.",
+    "ZREVRANK key member [WITHSCORE]",
+    "2.0.0",
+    "Returns a member's rank from the highest score.",
     fast=True,
-)  # fmt: skip
+)
 def do_zrevrank(context: Context, words: Words) -> Reply:
     return _rank(context.store, words, True)
 
 
 @COMMANDS.write(
-    "ZPOPMIN key [count]", "5.0.0", "Removes the members with the lowest scores.",
-    idle=missing(list), weigh=of_lowest, grows=False, access="RW", fast=True, key_flags="RW delete",
-    repeatable=True, events=events.if_returned("zpopmin"),
-)  # fmt: skip
+    "ZPOPMIN key [count]",
+    "5.0.0",
+    "Removes the members with the lowest scores.",
+    idle=missing(list),
+    weigh=of_lowest,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_returned("zpopmin"),
+)
 def do_zpopmin(context: Context, words: Words) -> list[object]:
     return _pop(context.store, words, 0)
 
 
 @COMMANDS.write(
-    "ZPOPMAX key [count]", "5.0.0", "Removes the members with the highest scores.",
-    idle=missing(list), weigh=of_highest, grows=False, access="RW", fast=True,
-    key_flags="RW delete", repeatable=True, events=events.if_returned("zpopmax"),
-)  # fmt: skip
+    "ZPOPMAX key [count]",
+    "5.0.0",
+    "Removes the members with the highest scores.",
+    idle=missing(list),
+    weigh=of_highest,
+    grows=False,
+    access="RW",
+    fast=True,
+    key_flags="RW delete",
+    repeatable=True,
+    events=events.if_returned("zpopmax"),
+)
 def do_zpopmax(context: Context, words: Words) -> list[object]:
     return _pop(context.store, words, -1)
 
@@ -280,9 +316,13 @@ def do_zrandmember(context: Context, words: Words) -> Reply:
 
 
 @COMMANDS.read(
-    "ZSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over members.", pages=True,
-    complexity=ITERATION, price=costs.page,
-)  # fmt: skip
+    "ZSCAN key cursor [MATCH pattern] [COUNT count]",
+    "2.8.0",
+    "Iterates over members.",
+    pages=True,
+    complexity=ITERATION,
+    price=costs.page,
+)
 def do_zscan(context: Context, words: Words) -> list[object]:
     store = context.store
     is_newer = context.store.allows(rules.NEWER_ERRORS)

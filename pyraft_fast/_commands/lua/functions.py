@@ -170,9 +170,15 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.write(
-    "FUNCTION subcommand [argument ...]", "7.0.0", "Manages libraries of functions.", level=2,
-    idle=_inspects, grows=growth.of_verbs("LOAD", "RESTORE"), acl="", subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "FUNCTION subcommand [argument ...]",
+    "7.0.0",
+    "Manages libraries of functions.",
+    level=2,
+    idle=_inspects,
+    grows=growth.of_verbs("LOAD", "RESTORE"),
+    acl="",
+    subcommands=SUBCOMMANDS,
+)
 def do_function(context: Context, words: Words) -> object:
     answer = _inspects(context, words)
     if answer is not NotImplemented:
@@ -232,16 +238,23 @@ def _call(context: Context, words: Words, user: User | None, only_reads: bool) -
 
 
 @COMMANDS.write(
-    "FCALL function numkeys [key ...] [arg ...]", "7.0.0", "Runs a function.", level=2,
-    grows=growth.of_function, access="RW", runs_script=True,
-)  # fmt: skip
+    "FCALL function numkeys [key ...] [arg ...]",
+    "7.0.0",
+    "Runs a function.",
+    level=2,
+    grows=growth.of_function,
+    access="RW",
+    runs_script=True,
+)
 def do_fcall(context: Context, words: Words, user: User | None = None) -> object:
     return _call(context, words, user, only_reads=False)
 
 
 @COMMANDS.read(
-    "FCALL_RO function numkeys [key ...] [arg ...]", "7.0.0", "Runs a function that only reads.",
+    "FCALL_RO function numkeys [key ...] [arg ...]",
+    "7.0.0",
+    "Runs a function that only reads.",
     runs_script=True,
-)  # fmt: skip
+)
 def do_fcall_ro(context: Context, words: Words, user: User | None = None) -> object:
     return _call(context, words, user, only_reads=True)

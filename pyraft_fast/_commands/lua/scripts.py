@@ -194,9 +194,14 @@ def _load(store: Store, sha: str, script: str) -> None:
 
 
 @COMMANDS.write(
-    "EVAL script numkeys [key ...] [arg ...]", "2.6.0", "Runs a script.", level=2,
-    grows=growth.of_script, access="RW", runs_script=True,
-)  # fmt: skip
+    "EVAL script numkeys [key ...] [arg ...]",
+    "2.6.0",
+    "Runs a script.",
+    level=2,
+    grows=growth.of_script,
+    access="RW",
+    runs_script=True,
+)
 def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
     sha = sha_of(script)
@@ -206,9 +211,11 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> object:
 
 
 @COMMANDS.read(
-    "EVAL_RO script numkeys [key ...] [arg ...]", "7.0.0", "Runs a script that only reads.",
+    "EVAL_RO script numkeys [key ...] [arg ...]",
+    "7.0.0",
+    "Runs a script that only reads.",
     runs_script=True,
-)  # fmt: skip
+)
 def do_eval_ro(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
     return _run(context, sha_of(script), script, words, user, may_write=False)
@@ -226,18 +233,25 @@ def _found(context: Context, words: Words) -> tuple[str, str]:
 
 
 @COMMANDS.write(
-    "EVALSHA sha1 numkeys [key ...] [arg ...]", "2.6.0", "Runs a loaded script.", level=2,
-    grows=growth.of_loaded, access="RW", runs_script=True,
-)  # fmt: skip
+    "EVALSHA sha1 numkeys [key ...] [arg ...]",
+    "2.6.0",
+    "Runs a loaded script.",
+    level=2,
+    grows=growth.of_loaded,
+    access="RW",
+    runs_script=True,
+)
 def do_evalsha(context: Context, words: Words, user: User | None = None) -> object:
     sha, script = _found(context, words)
     return _run(context, sha, script, words, user, may_write=True)
 
 
 @COMMANDS.read(
-    "EVALSHA_RO sha1 numkeys [key ...] [arg ...]", "7.0.0", "Runs a loaded script that only reads.",
+    "EVALSHA_RO sha1 numkeys [key ...] [arg ...]",
+    "7.0.0",
+    "Runs a loaded script that only reads.",
     runs_script=True,
-)  # fmt: skip
+)
 def do_evalsha_ro(context: Context, words: Words, user: User | None = None) -> object:
     sha, script = _found(context, words)
     return _run(context, sha, script, words, user, may_write=False)
@@ -253,9 +267,14 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.write(
-    "SCRIPT <LOAD|EXISTS|FLUSH|KILL|HELP> [argument ...]", "2.6.0", "Manages loaded scripts.",
-    level=2, grows=False, acl="", subcommands=SUBCOMMANDS,
-)  # fmt: skip
+    "SCRIPT <LOAD|EXISTS|FLUSH|KILL|HELP> [argument ...]",
+    "2.6.0",
+    "Manages loaded scripts.",
+    level=2,
+    grows=False,
+    acl="",
+    subcommands=SUBCOMMANDS,
+)
 def do_script(context: Context, words: Words) -> Reply:
     scripts, name, count = context.store.scripts, option(words[1]), len(words)
     if name == "LOAD" and count == 3:

@@ -45,9 +45,12 @@ class Census:
     """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, channels: Channels,
-        peers: Callable[[], list[str]], send: Callable[[str, bytes], None],
-    ) -> None:  # fmt: skip
+        self,
+        loop: asyncio.AbstractEventLoop,
+        channels: Channels,
+        peers: Callable[[], list[str]],
+        send: Callable[[str, bytes], None],
+    ) -> None:
         self._loop = loop
         self._channels = channels
         self._peers = peers

@@ -81,22 +81,35 @@ class CounterKind(NamedTuple):
 
 KINDS: Final = (
     CounterKind(
-        ("take", "renew", "release"), 1064022975, "last_token", ("holders", ".owner", ".token"),
+        ("take", "renew", "release"),
+        1064022975,
+        "last_token",
+        ("holders", ".owner", ".token"),
         _advance_locks,
     ),
     CounterKind(
-        ("set", "remove"), 3890009236, "version", ("entries", "names", ".value", ".version"),
-        _advance_config, ("entries", "names"),
+        ("set", "remove"),
+        3890009236,
+        "version",
+        ("entries", "names", ".value", ".version"),
+        _advance_config,
+        ("entries", "names"),
     ),
     CounterKind(
-        ("put", "take", "done", "give_back", "retry"), 2031506490, "last",
-        ("jobs", "begun", "again", "taken"), _advance_queue,
+        ("put", "take", "done", "give_back", "retry"),
+        2031506490,
+        "last",
+        ("jobs", "begun", "again", "taken"),
+        _advance_queue,
     ),
     CounterKind(  # of tasks
-        ("claim", "renew", "give_back"), -1, "newest", ("held", ".owner", ".token"),
+        ("claim", "renew", "give_back"),
+        -1,
+        "newest",
+        ("held", ".owner", ".token"),
         lambda state, floor: floor,
     ),
-)  # fmt: skip
+)
 
 
 def advance_counters(items: Iterable[Item], agreement: Agreement, floor: int) -> Iterator[Item]:

@@ -94,9 +94,14 @@ _keyspace.register(Stream, _keyspace.ITEMS)
 _keyspace.register(TreeNode, _keyspace.TREE)
 _keyspace.register(ExpiringHash, _keyspace.TREE)
 for _kind, _code in (
-    (str, PLAIN), (list, PLAIN), (dict, HASH), (ExpiringHash, EXPIRING_HASH),
-    (RedisList, LIST), (RedisSet, SET), (SortedSet, SORTED_SET),
-):  # fmt: skip
+    (str, PLAIN),
+    (list, PLAIN),
+    (dict, HASH),
+    (ExpiringHash, EXPIRING_HASH),
+    (RedisList, LIST),
+    (RedisSet, SET),
+    (SortedSet, SORTED_SET),
+):
     _keyspace.pack_as(_kind, _code)
 
 

@@ -128,10 +128,14 @@ class ValueChecker:
             raise TypeError(reason)
 
     def separate(
-        self, data: dict[Any, Any], keys: Iterable[Any], placed: dict[Any, bool],
+        self,
+        data: dict[Any, Any],
+        keys: Iterable[Any],
+        placed: dict[Any, bool],
         stored: StoredContainers,
-        result: int, error: BaseException | None,
-    ) -> None:  # fmt: skip
+        result: int,
+        error: BaseException | None,
+    ) -> None:
         """Copy the values at `keys` that are referenced elsewhere. `placed` were just assigned.
 
         References from the command's words and from its result, given by id, are temporary and do

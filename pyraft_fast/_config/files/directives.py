@@ -156,8 +156,9 @@ def _read(directive: Directive, name: str, folder: str) -> Any:
     if name == "load" or (setting is not None and setting.value == "FILE"):
         text = text and directive.locate(text, folder)
     rules: dict[str, Callable[[str], Any]] = {
-        "port": number(0, 65534, "a port"), "loglevel": one_of(*log_level.LEVELS),
-    }  # fmt: skip
+        "port": number(0, 65534, "a port"),
+        "loglevel": one_of(*log_level.LEVELS),
+    }
     try:
         if setting is None:
             return rules.get(name, str)(text)
@@ -265,9 +266,10 @@ def _nids_in(folder: str) -> list[str]:
 def warn_of_redis_data(found: Configuration, settings: Settings) -> None:
     """Warn if a new node starts in a folder from which Redis would have loaded data."""
     defaults = {
-        "appenddirname": "appendonlydir", "appendfilename": "appendonly.aof",
+        "appenddirname": "appendonlydir",
+        "appendfilename": "appendonly.aof",
         "dbfilename": "dump.rdb",
-    }  # fmt: skip
+    }
     theirs = [
         os.path.join(settings.folder, found.other(*default) or default[1])
         for default in defaults.items()

@@ -220,9 +220,13 @@ def discard_blank_log(settings: Settings, disk: Disk) -> None:
 
 
 def found_cluster(
-    settings: Settings, system: System, found: FolderContents, cluster: int, incarnation: int,
+    settings: Settings,
+    system: System,
+    found: FolderContents,
+    cluster: int,
+    incarnation: int,
     bootstrap: int,
-) -> None:  # fmt: skip
+) -> None:
     """Create the log of a new cluster whose only voter is this node. Raises StorageError.
 
     The first entry is the membership. Its term is one more than the snapshot's, or 1 without one.
@@ -249,9 +253,13 @@ def found_cluster(
 
 
 def _adopt_snapshot(
-    settings: Settings, system: System, snapshot: SnapshotFile, membership: Membership, index: int,
+    settings: Settings,
+    system: System,
+    snapshot: SnapshotFile,
+    membership: Membership,
+    index: int,
     term: int,
-) -> None:  # fmt: skip
+) -> None:
     """Rewrite a backup as a snapshot of the new cluster."""
     meta = snapshots.read_meta(snapshot.path, system.disk)
     own = meta._replace(

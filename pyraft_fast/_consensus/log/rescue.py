@@ -169,9 +169,13 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
 
 
 def _examine(
-    folder: str, identity: LogIdentity, log: LogOnDisk, reader: _LogReader,
-    found: snapshots.VerifiedSnapshot | None, warnings: list[str],
-) -> Survivor:  # fmt: skip
+    folder: str,
+    identity: LogIdentity,
+    log: LogOnDisk,
+    reader: _LogReader,
+    found: snapshots.VerifiedSnapshot | None,
+    warnings: list[str],
+) -> Survivor:
     last, last_term, time_ms, base = reader.last, log.last_term, 0, 0
     membership = Membership(identity.cluster)
     joins = found is None or agrees(reader, SnapshotFile.of(*found))
@@ -200,9 +204,20 @@ def _examine(
         )
     term = max(log.state.term, last_term)
     return Survivor(
-        folder, identity, term, commit, last, last_term, time_ms, last - commit, commands,
-        log.start, found, membership, warnings,
-    )  # fmt: skip
+        folder,
+        identity,
+        term,
+        commit,
+        last,
+        last_term,
+        time_ms,
+        last - commit,
+        commands,
+        log.start,
+        found,
+        membership,
+        warnings,
+    )
 
 
 def plan(survivor: Survivor, cluster: int, addr: str) -> list[Membership]:
@@ -238,9 +253,13 @@ def _without(membership: Membership, member: Member) -> Membership:
 
 
 def rescue(
-    survivor: Survivor, cluster: int, addr: str, disk: Disk = OS_DISK,
-    make_folder: MakeFolder = os.mkdir, segment_bytes: int = SEGMENT_BYTES,
-) -> str:  # fmt: skip
+    survivor: Survivor,
+    cluster: int,
+    addr: str,
+    disk: Disk = OS_DISK,
+    make_folder: MakeFolder = os.mkdir,
+    segment_bytes: int = SEGMENT_BYTES,
+) -> str:
     """Replace the old files with those of the new `cluster`, and return the backup folder.
 
     The caller must hold the node's lock, and nothing may have changed since `examine`. After a

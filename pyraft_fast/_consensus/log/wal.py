@@ -120,9 +120,16 @@ class Wal:
 
     @classmethod
     def open(
-        cls, folder: str, nid: str, *, cluster: int = 0, incarnation: int = 0, start: int = 1,
-        disk: Disk = OS_DISK, segment_bytes: int = SEGMENT_BYTES,
-    ) -> tuple[Wal, RecoveredLog]:  # fmt: skip
+        cls,
+        folder: str,
+        nid: str,
+        *,
+        cluster: int = 0,
+        incarnation: int = 0,
+        start: int = 1,
+        disk: Disk = OS_DISK,
+        segment_bytes: int = SEGMENT_BYTES,
+    ) -> tuple[Wal, RecoveredLog]:
         """Recover the log of `nid`, or create one for (cluster, incarnation) if there is none.
 
         A nonzero `cluster` or `incarnation` must match an existing log. `start` numbers this run,
@@ -491,9 +498,16 @@ class Wal:
     def _encode(self, state: HardState, records: list[bytes]) -> bytes:
         """Encode a group for the current offset."""
         return seal_group(
-            records, self._incarnation, self._sequence, self.end, self._start,
-            self._durable, state.term, state.vote, state.commit,
-        )  # fmt: skip
+            records,
+            self._incarnation,
+            self._sequence,
+            self.end,
+            self._start,
+            self._durable,
+            state.term,
+            state.vote,
+            state.commit,
+        )
 
     def _accept(self, state: HardState, records: list[bytes], index: int, size: int) -> None:
         """Record a group of `size` bytes, whose first entry has `index`, as part of the log."""
@@ -556,9 +570,14 @@ class Wal:
         self._limit = head.size_bytes - min(_RESERVE_BYTES, head.size_bytes // 8)
 
     def _rotate(
-        self, first_index: int, last_term: int, state: HardState, records: list[bytes],
-        space_bytes: int = 0, is_urgent: bool = False,
-    ) -> None:  # fmt: skip
+        self,
+        first_index: int,
+        last_term: int,
+        state: HardState,
+        records: list[bytes],
+        space_bytes: int = 0,
+        is_urgent: bool = False,
+    ) -> None:
         """Switch to a new segment with space for `space_bytes`, and make it durable.
 
         Its first group repeats `state` and holds `records`. After a StorageError the old segment is

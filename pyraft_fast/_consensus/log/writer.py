@@ -114,9 +114,13 @@ class LogWriter:
     """Carries out Write and Call jobs in order. Loop thread only."""
 
     def __init__(
-        self, wal: Wal, fsync: str, on_error: Callable[[BaseException], None],
-        on_warning: Callable[[str], None], system: ConsensusSystem = OS,
-    ) -> None:  # fmt: skip
+        self,
+        wal: Wal,
+        fsync: str,
+        on_error: Callable[[BaseException], None],
+        on_warning: Callable[[str], None],
+        system: ConsensusSystem = OS,
+    ) -> None:
         self._system = system
         self._poller = poller_of(system)
         self._wal = wal

@@ -54,9 +54,14 @@ class Announcer:
     """Keeps a member and its cluster informed of each other's addresses."""
 
     def __init__(
-        self, driver: Driver, control: Control, host: PeerHost, settings: Settings,
-        links: PeerLinks, other_clusters: OtherClusters,
-    ) -> None:  # fmt: skip
+        self,
+        driver: Driver,
+        control: Control,
+        host: PeerHost,
+        settings: Settings,
+        links: PeerLinks,
+        other_clusters: OtherClusters,
+    ) -> None:
         self._driver, self._raft, self._control = driver, driver.raft, control
         self._host, self._me, self._settings, self._links = host, host.identity, settings, links
         self._other_clusters = other_clusters

@@ -126,9 +126,12 @@ def listing_of(me: ProbeReply, answers: Mapping[str, ProbeReply | None]) -> tupl
 
 
 def decide(
-    me: ProbeReply, answers: Mapping[str, ProbeReply | None], given: Mapping[str, str],
-    expect: int = 0, groups: Sequence[str] = (),
-) -> Join | Bootstrap | ProbeDelay:  # fmt: skip
+    me: ProbeReply,
+    answers: Mapping[str, ProbeReply | None],
+    given: Mapping[str, str],
+    expect: int = 0,
+    groups: Sequence[str] = (),
+) -> Join | Bootstrap | ProbeDelay:
     """Decide what to do after a round of probes.
 
     `answers` maps each listed address to its answer or None, and may include this node. `given`
@@ -219,15 +222,27 @@ class Joiner:
     """Probes the listed nodes repeatedly until this node has a cluster."""
 
     def __init__(
-        self, me: Identity, settings: Settings, rng: random.Random, log: Callable[[int, str], None],
+        self,
+        me: Identity,
+        settings: Settings,
+        rng: random.Random,
+        log: Callable[[int, str], None],
         look_up: Callable[[str], Awaitable[list[Address]]] = look_up,
         auth: Authenticator | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         backup = settings.backup
         self._me = ProbeReply(
-            me.nid, me.addr, me.incarnation, 0, bool(backup), False, (), "", backup,
+            me.nid,
+            me.addr,
+            me.incarnation,
+            0,
+            bool(backup),
+            False,
+            (),
+            "",
+            backup,
             observes=settings.observer,
-        )  # fmt: skip
+        )
         self._ensemble = settings.others
         self._expect = settings.expect or 0
         self._overwrite_peer = settings.overwrite_peer
@@ -388,9 +403,12 @@ def join_args(cluster: int, me: Identity | ProbeReply, overwrites: bool) -> dict
 
 
 async def ask_leader(
-    address: str, op: str, args: dict[str, object], seconds: float,
+    address: str,
+    op: str,
+    args: dict[str, object],
+    seconds: float,
     auth: Authenticator | None = None,
-) -> dict[str, object]:  # fmt: skip
+) -> dict[str, object]:
     """Like `ask_any`, but follow redirects to the leader."""
     for _ in range(REDIRECTS_MAX):
         value = await ask_any(address, op, args, seconds, auth)

@@ -147,9 +147,12 @@ class _Question(ReplyProtocol):
 
 
 async def ask(
-    address: Address, op: str, args: dict[str, object], seconds: float,
+    address: Address,
+    op: str,
+    args: dict[str, object],
+    seconds: float,
     auth: Authenticator | None = None,
-) -> dict[str, object]:  # fmt: skip
+) -> dict[str, object]:
     """Send one request to the node at `address`, which must have an IP, and return its answer.
 
     Raises Unreachable, ProtocolError, or the error that the node answered with.

@@ -84,9 +84,15 @@ class _Transfer:
     """One snapshot on its way to one node."""
 
     def __init__(
-        self, nid: str, disk: Disk, fd: int, path: str, offer: SnapshotOffer,
-        progress: TransferProgress, needs_log: bool,
-    ) -> None:  # fmt: skip
+        self,
+        nid: str,
+        disk: Disk,
+        fd: int,
+        path: str,
+        offer: SnapshotOffer,
+        progress: TransferProgress,
+        needs_log: bool,
+    ) -> None:
         self._disk = disk
         self.nid = nid
         self.fd = fd
@@ -116,10 +122,14 @@ class SnapshotSender:
     """
 
     def __init__(
-        self, host: PeerHost, send: SendFrame, pool: ThreadPoolExecutor,
-        on_end: Callable[[str, bool], None], on_damage: Callable[[str, BaseException], None],
+        self,
+        host: PeerHost,
+        send: SendFrame,
+        pool: ThreadPoolExecutor,
+        on_end: Callable[[str, bool], None],
+        on_damage: Callable[[str, BaseException], None],
         disk: Disk = OS_DISK,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._disk = disk
         self._host = host
         self._send = send
@@ -295,10 +305,15 @@ class SnapshotReceiver:
     """
 
     def __init__(
-        self, host: PeerHost, send: SendFrame, pool: ThreadPoolExecutor, folder: str,
-        on_done: Callable[[str, SnapshotOffer, str], None], commit: Callable[[], int],
+        self,
+        host: PeerHost,
+        send: SendFrame,
+        pool: ThreadPoolExecutor,
+        folder: str,
+        on_done: Callable[[str, SnapshotOffer, str], None],
+        commit: Callable[[], int],
         disk: Disk = OS_DISK,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._disk = disk
         self._host = host
         self._send = send

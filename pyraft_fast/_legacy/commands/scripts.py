@@ -60,9 +60,14 @@ class SharedEngine(LuaEngine):
         self._try(lambda interpreter: interpreter.check(sha, text), second_level=1)
 
     def run(
-        self, sha: str, text: str, words: Words, key_count: int, journal: Any,
+        self,
+        sha: str,
+        text: str,
+        words: Words,
+        key_count: int,
+        journal: Any,
         function: str | None = None,
-    ) -> object:  # fmt: skip
+    ) -> object:
         """See `LuaEngine`."""
 
         def attempt(interpreter: Interpreter) -> object:

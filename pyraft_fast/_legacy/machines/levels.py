@@ -119,10 +119,11 @@ class EarlierLevels:
     ) -> None:
         old = VALUE_TYPES[level]
         self._replace(
-            run, answer=old(method.answer).answer,
+            run,
+            answer=old(method.answer).answer,
             readers=[_reader(method, parameter, old) for parameter in method.parameters],
             more=method.more and _reader(method, method.more, old),
-        )  # fmt: skip
+        )
         if level < rules.COMPLETE_VALUES:
             self._replace(run, screen=None)
         if level < rules.MACHINE_CATALOG:
@@ -155,14 +156,16 @@ class EarlierLevels:
         self, machine: Machine, lineage: Lineage, level: int, resets: dict[Any, Any]
     ) -> None:
         self._shadow(
-            machine, _Machine__assign_table=partial(_refill, machine),
+            machine,
+            _Machine__assign_table=partial(_refill, machine),
             _others=self._find if level < rules.MACHINE_CATALOG else partial(self._other, lineage),
-        )  # fmt: skip
+        )
         if level < rules.COMPLETE_VALUES:
             self._shadow(
-                machine, _Machine__assign_attribute=partial(_assign_for_good, machine, resets),
+                machine,
+                _Machine__assign_attribute=partial(_assign_for_good, machine, resets),
                 _Machine__waiting=partial(_waiting, lineage.transaction),
-            )  # fmt: skip
+            )
 
     def _other(self, caller: Lineage, kind: type[Machine]) -> Machine:
         """The other machine itself: its calls are neither checked nor undone."""

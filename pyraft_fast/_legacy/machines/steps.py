@@ -21,9 +21,11 @@ POLL_SECONDS: Final = 0.005
 
 
 def finish_conversion(
-    lineage: Lineage, release: Release | None, is_shared: Callable[[Release], bool],
+    lineage: Lineage,
+    release: Release | None,
+    is_shared: Callable[[Release], bool],
     submit: Callable[..., Job],
-) -> Job | None:  # fmt: skip
+) -> Job | None:
     """The leader's job for a conversion in progress, which must end before the level can rise.
 
     None if there is no such conversion, or no `release` that all nodes share.

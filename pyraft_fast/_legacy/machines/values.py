@@ -133,9 +133,12 @@ class Level2ValueType(Level3ValueType):
 
     def _builtins(self, value: Any, str_keys: bool) -> Any:
         return msgspec.to_builtins(
-            value, builtin_types=plain.KEPT, str_keys=str_keys, enc_hook=plain.as_container,
+            value,
+            builtin_types=plain.KEPT,
+            str_keys=str_keys,
+            enc_hook=plain.as_container,
             order="deterministic" if self.traits.has_sets else None,
-        )  # fmt: skip
+        )
 
     def answer(self, value: Any) -> Any:
         if self._decode is None:

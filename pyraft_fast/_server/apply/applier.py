@@ -70,11 +70,18 @@ class Applier:
     """The state machine's driver. Loop thread only."""
 
     def __init__(
-        self, host: Host, rows: DispatchTable, proposer: Proposer, read_queue: ReadQueue,
-        dirty: list[Origin], membership_changed: Callable[[], None], track: Track | None = None,
-        foreign: dict[str, Meaning] | None = None, has_others: Callable[[], bool] | None = None,
+        self,
+        host: Host,
+        rows: DispatchTable,
+        proposer: Proposer,
+        read_queue: ReadQueue,
+        dirty: list[Origin],
+        membership_changed: Callable[[], None],
+        track: Track | None = None,
+        foreign: dict[str, Meaning] | None = None,
+        has_others: Callable[[], bool] | None = None,
         system: System = OS,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._system = system
         self._host = host
         self._store = host.store
@@ -280,9 +287,12 @@ class Applier:
             read_queue.applied(self.index)
 
     def _apply_set(
-        self, change_set: ChangeSet, batches: Sequence[Sequence[int]], source: Any,
+        self,
+        change_set: ChangeSet,
+        batches: Sequence[Sequence[int]],
+        source: Any,
         known: RowsByName,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Store the results of a change set, and answer the calls that came from this node."""
         done = 0
         decoded = 0
@@ -342,9 +352,14 @@ class Applier:
             self._run(self._row_of(known, offset, words), words, None)
 
     def _answer(
-        self, commands: Sequence[tuple[int, Words]], done: int, ops: Ops, answered: int,
-        known: RowsByName, change_set: ChangeSet | None,
-    ) -> int:  # fmt: skip
+        self,
+        commands: Sequence[tuple[int, Words]],
+        done: int,
+        ops: Ops,
+        answered: int,
+        known: RowsByName,
+        change_set: ChangeSet | None,
+    ) -> int:
         """Execute local commands and the reads between them. Returns the new `answered`."""
         position = 0
         total = len(commands)

@@ -106,9 +106,12 @@ class CallQueue:
     """Takes calls through the gate, in their order. Loop thread only, except for `send_direct`."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, rows: DispatchTable, reader: Reader,
+        self,
+        loop: asyncio.AbstractEventLoop,
+        rows: DispatchTable,
+        reader: Reader,
         retry_later: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop = loop
         self.reader = reader
         self.count = 0  # of unanswered reads and writes

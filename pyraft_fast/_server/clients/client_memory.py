@@ -98,5 +98,6 @@ class ClientMemory:
             logger.warning(
                 "client %s closed: it holds %s bytes, and clients together exceed "
                 "maxmemory-clients; evicted_clients in INFO counts any others",
-                client.info.peer, f"{size:,}",
-            )  # fmt: skip
+                client.info.peer,
+                f"{size:,}",
+            )

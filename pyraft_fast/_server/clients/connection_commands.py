@@ -62,9 +62,13 @@ Words = list[str]
 
 
 @COMMANDS.connection(
-    "HELLO [protover] [AUTH username password] [SETNAME name]", "6.0.0", "Handshake.",
-    before_auth=True, fast=True, harmless=True,
-)  # fmt: skip
+    "HELLO [protover] [AUTH username password] [SETNAME name]",
+    "6.0.0",
+    "Handshake.",
+    before_auth=True,
+    fast=True,
+    harmless=True,
+)
 def hello(connection: Connection, words: Words) -> object:
     """If any option is refused, none takes effect."""
     permissions = connection.front.permissions
@@ -94,9 +98,13 @@ def _greet(connection: Connection, words: Words) -> Map:
 
 
 @COMMANDS.connection(
-    "AUTH [username] password", "1.0.0", "Authenticates the connection.", before_auth=True,
-    fast=True, harmless=True,
-)  # fmt: skip
+    "AUTH [username] password",
+    "1.0.0",
+    "Authenticates the connection.",
+    before_auth=True,
+    fast=True,
+    harmless=True,
+)
 def auth(connection: Connection, words: Words) -> object:
     permissions = connection.front.permissions
 
@@ -122,17 +130,30 @@ COMMANDS["acl"] = replace(ACL["acl"], function=acl)
 
 
 @COMMANDS.connection(
-    "QUIT", "1.0.0", "Ends the connection.", most=ANY, before_auth=True, in_multi=True, fast=True,
-    before_joining=True, harmless=True,
-)  # fmt: skip
+    "QUIT",
+    "1.0.0",
+    "Ends the connection.",
+    most=ANY,
+    before_auth=True,
+    in_multi=True,
+    fast=True,
+    before_joining=True,
+    harmless=True,
+)
 def quit_(connection: Connection, words: Words) -> Reply:
     return {"quit_after_send": OK}
 
 
 @COMMANDS.connection(
-    "RESET", "6.2.0", "Resets the connection.", before_auth=True, in_multi=True, fast=True,
-    before_joining=True, harmless=True,
-)  # fmt: skip
+    "RESET",
+    "6.2.0",
+    "Resets the connection.",
+    before_auth=True,
+    in_multi=True,
+    fast=True,
+    before_joining=True,
+    harmless=True,
+)
 def reset(connection: Connection, words: Words) -> Status:
     subscriptions.end(connection)
     connection.proto = 2
@@ -164,15 +185,24 @@ def select(connection: Connection, words: Words) -> Status:
 
 
 COMMANDS.connection(
-    "MULTI", "1.2.0", "Begins a transaction: commands wait for EXEC.", group="transactions",
-    in_multi=True, at_once=True, fast=True, before_joining=True,
-)(transactions.multi)  # fmt: skip
+    "MULTI",
+    "1.2.0",
+    "Begins a transaction: commands wait for EXEC.",
+    group="transactions",
+    in_multi=True,
+    at_once=True,
+    fast=True,
+    before_joining=True,
+)(transactions.multi)
 
 
 @COMMANDS.connection(
-    "EXEC", "1.2.0", "Executes a transaction, with nothing between its commands.",
-    group="transactions", complexity=INDIRECT,
-)  # fmt: skip
+    "EXEC",
+    "1.2.0",
+    "Executes a transaction, with nothing between its commands.",
+    group="transactions",
+    complexity=INDIRECT,
+)
 def exec_(connection: Connection, words: Words) -> Reply:
     """Reached only outside a transaction; see `Transaction.accept`."""
     raise CommandError("EXEC without MULTI")
@@ -189,9 +219,15 @@ def discard(connection: Connection, words: Words) -> Status:
 
 
 @COMMANDS.connection(
-    "WATCH key ...", "2.2.0", "Makes the next transaction run only if none of these keys changes.",
-    group="transactions", in_multi=True, access="", fast=True, needs_data=True,
-)  # fmt: skip
+    "WATCH key ...",
+    "2.2.0",
+    "Makes the next transaction run only if none of these keys changes.",
+    group="transactions",
+    in_multi=True,
+    access="",
+    fast=True,
+    needs_data=True,
+)
 def watch(connection: Connection, words: Words) -> RawReply:
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
@@ -489,9 +525,12 @@ SUBCOMMANDS: Final = (
 
 
 @COMMANDS.connection(
-    "CLIENT subcommand [argument ...]", "2.4.0", "Manages connections.", subcommands=SUBCOMMANDS,
+    "CLIENT subcommand [argument ...]",
+    "2.4.0",
+    "Manages connections.",
+    subcommands=SUBCOMMANDS,
     acl="",
-)  # fmt: skip
+)
 def client(connection: Connection, words: Words) -> object:
     return COMMANDS["client"].subcommand_in(words).function(connection, words)
 

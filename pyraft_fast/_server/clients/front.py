@@ -58,9 +58,12 @@ class Front:
     """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, rows: DispatchTable, reader: Reader,
+        self,
+        loop: asyncio.AbstractEventLoop,
+        rows: DispatchTable,
+        reader: Reader,
         flush_soon: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.loop = loop
         self.flush_soon = flush_soon
         self.rows = rows
@@ -146,8 +149,9 @@ class Front:
         if self.stats.rejected == 1:
             logger.warning(
                 "more than %s clients: others are refused; see --maxclients and the limit of "
-                "open files (ulimit -n)", len(self.clients),
-            )  # fmt: skip
+                "open files (ulimit -n)",
+                len(self.clients),
+            )
 
     def forget(self, connection: Connection) -> None:
         """Remove a disconnected client."""

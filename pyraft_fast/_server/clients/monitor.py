@@ -63,13 +63,18 @@ SLOWLOG: Final = (
     sub("LEN", "Counts the slow commands.", acl=ADMIN),
     sub("RESET", "Forgets the slow commands.", acl=ADMIN),
     sub("HELP", "Lists the subcommands."),
-)  # fmt: skip
+)
 
 
 @COMMANDS.connection(
-    "SLOWLOG <GET|LEN|RESET|HELP> [count]", "2.2.12", "Shows slow commands.", leaderless=True,
-    inline=True, gives_way=True, subcommands=SLOWLOG,
-)  # fmt: skip
+    "SLOWLOG <GET|LEN|RESET|HELP> [count]",
+    "2.2.12",
+    "Shows slow commands.",
+    leaderless=True,
+    inline=True,
+    gives_way=True,
+    subcommands=SLOWLOG,
+)
 def slowlog(connection: Connection, words: Words) -> Reply:
     COMMANDS["slowlog"].subcommand_in(words)  # checks the name and the number of words
     log = connection.front.slow_log
@@ -101,10 +106,14 @@ LATENCY: Final = (
 
 
 @COMMANDS.connection(
-    "LATENCY <LATEST|HISTORY|RESET|HISTOGRAM|DOCTOR|HELP> [argument ...]", "2.8.13",
-    "Shows how long commands take.", leaderless=True, inline=True, gives_way=True,
+    "LATENCY <LATEST|HISTORY|RESET|HISTOGRAM|DOCTOR|HELP> [argument ...]",
+    "2.8.13",
+    "Shows how long commands take.",
+    leaderless=True,
+    inline=True,
+    gives_way=True,
     subcommands=LATENCY,
-)  # fmt: skip
+)
 def latency(connection: Connection, words: Words) -> Reply:
     COMMANDS["latency"].subcommand_in(words)  # checks the name and the number of words
     log = connection.front.slow_log

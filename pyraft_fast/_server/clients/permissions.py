@@ -70,9 +70,12 @@ class Permissions:
     """Authenticates and authorizes the clients of one node. Loop thread only."""
 
     def __init__(
-        self, front: Front, startup_access: StartupAccess, applier: Applier,
+        self,
+        front: Front,
+        startup_access: StartupAccess,
+        applier: Applier,
         refuse_stranger: Callable[[bool, str, str], RaftException | None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.users = users = front.host.store.databases.users
         self._front = front
         self._startup_access = startup_access

@@ -37,10 +37,14 @@ class Ports:
     """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, front: Front, settings: Settings,
-        listener: socket.socket, others: Sequence[socket.socket],
+        self,
+        loop: asyncio.AbstractEventLoop,
+        front: Front,
+        settings: Settings,
+        listener: socket.socket,
+        others: Sequence[socket.socket],
         make_port: Callable[..., ClientPort],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop = loop
         self._front = front
         self._settings = settings

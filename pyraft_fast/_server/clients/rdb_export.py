@@ -58,9 +58,13 @@ def replconf(connection: Connection, words: Words) -> Reply:
 
 
 @COMMANDS.connection(
-    "SYNC", "1.0.0", "Sends the keys as an RDB file, and closes the connection.", acl=ADMIN,
-    has_any_key=True, group_refusal=not_in_groups,
-)  # fmt: skip
+    "SYNC",
+    "1.0.0",
+    "Sends the keys as an RDB file, and closes the connection.",
+    acl=ADMIN,
+    has_any_key=True,
+    group_refusal=not_in_groups,
+)
 def sync(connection: Connection, words: Words) -> Export:
     clients = connection.front.clients.values()
     if sum(isinstance(client.parked, Export) for client in clients) >= BACKUPS_MAX:

@@ -68,11 +68,14 @@ class SlowLog:
             words = without_secret_arguments(words, self._secrets)
             self.commands.append(
                 SlowLogEntry(
-                    self._count, now, took_ns // NS_PER_US,
+                    self._count,
+                    now,
+                    took_ns // NS_PER_US,
                     shortened(words, WORDS_MAX, LENGTH_MAX),
-                    info.peer if info else NO_PEER, info.name if info else "",
+                    info.peer if info else NO_PEER,
+                    info.name if info else "",
                 )
-            )  # fmt: skip
+            )
             self._count += 1
         if took_ns >= self._event_ns:
             took_ms = took_ns // NS_PER_MS

@@ -30,9 +30,14 @@ class StartupAccess:
     """Decides what clients may run while the users may be out of date. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, folder: str, disk: Disk, shard: Shard,
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        folder: str,
+        disk: Disk,
+        shard: Shard,
         readiness: Readiness,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop, self._disk, self._readiness = loop, disk, readiness
         self._link, self._roles, self._availability = shard.link, shard.roles, shard.availability
         self._gate, self._applier, self._stall = shard.reader.gate, shard.applier, shard.stall

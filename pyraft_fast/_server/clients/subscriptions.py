@@ -87,17 +87,26 @@ def describe(subscriber: Subscriber | None) -> str:
 
 
 @COMMANDS.connection(
-    "SUBSCRIBE channel ...", "2.0.0", "Listens to channels.", channels=slice(1, None),
+    "SUBSCRIBE channel ...",
+    "2.0.0",
+    "Listens to channels.",
+    channels=slice(1, None),
     needs_data=True,
-)  # fmt: skip
+)
 @COMMANDS.connection(
-    "PSUBSCRIBE pattern ...", "2.0.0", "Listens to channels by patterns.", channels=slice(1, None),
+    "PSUBSCRIBE pattern ...",
+    "2.0.0",
+    "Listens to channels by patterns.",
+    channels=slice(1, None),
     needs_data=True,
-)  # fmt: skip
+)
 @COMMANDS.connection(
-    "SSUBSCRIBE shardchannel ...", "7.0.0", "Listens to sharded channels.", channels=slice(1, None),
+    "SSUBSCRIBE shardchannel ...",
+    "7.0.0",
+    "Listens to sharded channels.",
+    channels=slice(1, None),
     needs_data=True,
-)  # fmt: skip
+)
 def subscribe(connection: Connection, words: Words) -> RawReply:
     front = connection.front
     connection.block()

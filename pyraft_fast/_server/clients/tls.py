@@ -17,9 +17,13 @@ class SecuredStream(Tunnel):
     _above: Dispatcher
 
     def __init__(
-        self, make: Callable[[], Dispatcher], context: ssl.SSLContext, buffer: memoryview,
-        handshakes: PendingHandshakes, failed: Callable[[Exception | None], None],
-    ) -> None:  # fmt: skip
+        self,
+        make: Callable[[], Dispatcher],
+        context: ssl.SSLContext,
+        buffer: memoryview,
+        handshakes: PendingHandshakes,
+        failed: Callable[[Exception | None], None],
+    ) -> None:
         super().__init__(
             None, context, buffer, is_server=True, handshakes=handshakes, failed=failed
         )

@@ -105,9 +105,12 @@ class WorkerConnection(Origin):
     """
 
     def __init__(
-        self, front: Front, submit: Callable[[Call], None], settle: Callable[[], None],
+        self,
+        front: Front,
+        submit: Callable[[Call], None],
+        settle: Callable[[], None],
         admits: Callable[[socket.socket], bool],
-    ) -> None:  # fmt: skip
+    ) -> None:
         Origin.__init__(self)
         self._front = front
         self._submit = submit

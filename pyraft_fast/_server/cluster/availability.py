@@ -29,10 +29,19 @@ class Availability:
     """Opens and closes the paths of reads and writes. Other threads may only read `is_current`."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, state: ShardState, roles: Roles,
-        versions: Versions, clocks: Clocks, guard: Guard, stall: ApplyStall, reader: Reader,
-        arm: Callable[[], None], owner: AvailabilityOwner, on_update: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        loop: asyncio.AbstractEventLoop,
+        state: ShardState,
+        roles: Roles,
+        versions: Versions,
+        clocks: Clocks,
+        guard: Guard,
+        stall: ApplyStall,
+        reader: Reader,
+        arm: Callable[[], None],
+        owner: AvailabilityOwner,
+        on_update: Callable[[], None],
+    ) -> None:
         self._loop, self._arm, self._owner = loop, arm, owner
         self._state, self._roles, self._on_update = state, roles, on_update
         self._versions, self._clocks, self._guard, self._stall = versions, clocks, guard, stall

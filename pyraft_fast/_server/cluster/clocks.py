@@ -47,9 +47,14 @@ class Clocks:
     """This node's view of the cluster's time. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, link: Link, versions: Versions,
-        on_settled: Callable[[], None], system: System = OS,
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        link: Link,
+        versions: Versions,
+        on_settled: Callable[[], None],
+        system: System = OS,
+    ) -> None:
         self._steady_ms = system.steady_ms
         self._host = host
         self._loop = loop

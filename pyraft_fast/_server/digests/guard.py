@@ -48,10 +48,18 @@ class Guard:
     """Compares this node with the others, and holds its clients. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, disk: Disk,
-        link: Link, state: ShardState, arm: Callable[[], None], on_wrong: Callable[[], None],
-        on_hold_changed: Callable[[], None], on_difference: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        disk: Disk,
+        link: Link,
+        state: ShardState,
+        arm: Callable[[], None],
+        on_wrong: Callable[[], None],
+        on_hold_changed: Callable[[], None],
+        on_difference: Callable[[], None],
+    ) -> None:
         mode = settings.digests
         self.track = Track(mode, host.store)
         self.judge = Judge(host.nid, self.track)

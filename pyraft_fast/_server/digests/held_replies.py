@@ -49,9 +49,12 @@ class HeldReplies:
     """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, applied: Callable[[], int],
-        agreed: Callable[[], int], arm: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        loop: asyncio.AbstractEventLoop,
+        applied: Callable[[], int],
+        agreed: Callable[[], int],
+        arm: Callable[[], None],
+    ) -> None:
         self._loop = loop
         self._applied = applied
         self._agreed = agreed

@@ -42,9 +42,14 @@ class OutcomeLog:
     """The recorded outcomes of one shard. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, versions: Versions,
-        stall: ApplyStall, disk: Disk,
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        versions: Versions,
+        stall: ApplyStall,
+        disk: Disk,
+    ) -> None:
         self._disk = disk
         self._host = host
         self._loop = loop

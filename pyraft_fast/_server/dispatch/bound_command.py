@@ -42,9 +42,14 @@ class BoundCommand(Signature):
     """
 
     def __init__(
-        self, name: str, function: Callable[..., Any], least: int, most: int,
-        failures: dict[str, int], stats: CommandStats | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        function: Callable[..., Any],
+        least: int,
+        most: int,
+        failures: dict[str, int],
+        stats: CommandStats | None = None,
+    ) -> None:
         Signature.__init__(self, name, least, most)
         self.function = function
         self.failures = failures

@@ -94,9 +94,12 @@ class ReadMode:
     """
 
     def __init__(
-        self, wanted: ReadLevel, is_current: Callable[[], bool] | None, at_once: ReadGroup,
+        self,
+        wanted: ReadLevel,
+        is_current: Callable[[], bool] | None,
+        at_once: ReadGroup,
         rounds: Rounds,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.wanted = wanted
         self.is_current = is_current
         self.at_once = at_once

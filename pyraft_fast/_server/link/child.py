@@ -45,9 +45,14 @@ class ConsensusChild:
     """Implements `consensus_link.Consensus` with a real process. Loop thread only."""
 
     def __init__(
-        self, settings: Settings, listen_fd: int, lock_fd: int, loop: asyncio.AbstractEventLoop,
-        events: ConsensusEvents, system: System = OS,
-    ) -> None:  # fmt: skip
+        self,
+        settings: Settings,
+        listen_fd: int,
+        lock_fd: int,
+        loop: asyncio.AbstractEventLoop,
+        events: ConsensusEvents,
+        system: System = OS,
+    ) -> None:
         self._loop = loop
         self._events = events
         self._child = system.start_child(listen_fd, lock_fd, ring_bytes=settings.ring_bytes)

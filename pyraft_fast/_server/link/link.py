@@ -25,9 +25,12 @@ class Link:
     _events: ConsensusEvents
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, spawn: Spawn, state: ShardState,
+        self,
+        loop: asyncio.AbstractEventLoop,
+        spawn: Spawn,
+        state: ShardState,
         arm: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop = loop
         self._spawn = spawn
         self._state = state

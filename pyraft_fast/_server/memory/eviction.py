@@ -46,9 +46,13 @@ class Evictor:
         self.finds_none = False  # the policy has no candidates
 
     def remove(
-        self, policy: Policy, share: float, samples: int, uses: Uses | None,
+        self,
+        policy: Policy,
+        share: float,
+        samples: int,
+        uses: Uses | None,
         then: Callable[[], None],
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Evict about this share of the candidate keys, up to KEYS_MAX.
 
         Returns whether the caller should continue right away.
@@ -83,5 +87,8 @@ def offset_of(store: Store) -> int:
 def _bounded(keys: list[str]) -> list[str]:
     """As many keys as fit into one command, and always at least the first."""
     sizes = accumulate(map(len, keys))
-    return [key for at, (key, size) in enumerate(zip(keys, sizes, strict=True))
-            if not at or size <= KEYS_BYTES_MAX]  # fmt: skip
+    return [
+        key
+        for at, (key, size) in enumerate(zip(keys, sizes, strict=True))
+        if not at or size <= KEYS_BYTES_MAX
+    ]

@@ -27,9 +27,12 @@ class Expiry:
     """A timer that runs while this node leads. Loop thread only."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, store: Store, proposer: Proposer,
+        self,
+        loop: asyncio.AbstractEventLoop,
+        store: Store,
+        proposer: Proposer,
         now_ms: Callable[[], int],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop = loop
         self._store = store
         self._proposer = proposer

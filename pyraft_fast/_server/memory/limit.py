@@ -51,9 +51,16 @@ class Memory:
     """Measures memory periodically, and refuses writes or evicts keys. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, evictor: Evictor,
-        versions: Versions, system: System, owner: MemoryOwner, proposer: Proposer,
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        evictor: Evictor,
+        versions: Versions,
+        system: System,
+        owner: MemoryOwner,
+        proposer: Proposer,
+    ) -> None:
         self._system, self._owner = system, owner
         self._host = host
         self._proposer = proposer
@@ -192,9 +199,12 @@ class Memory:
         self._is_removing = True
         settings = self._settings
         if self._evictor.remove(
-            Policy.of(settings.eviction), 1 - REMOVE_TO / share, settings.eviction_samples,
-            self.uses, self._removed,
-        ):  # fmt: skip
+            Policy.of(settings.eviction),
+            1 - REMOVE_TO / share,
+            settings.eviction_samples,
+            self.uses,
+            self._removed,
+        ):
             self._check_in(0)  # continue after the next turn, to keep pace with incoming writes
 
     def _will_hand_over(self) -> bool:

@@ -64,18 +64,30 @@ class NodeService:
     _others: Sequence[socket.socket]
 
     def __init__(
-        self, host: Host, settings: Settings, callbacks: Callbacks, loop: asyncio.AbstractEventLoop,
-        spawn: Spawn, system: ServingSystem = OS,
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        settings: Settings,
+        callbacks: Callbacks,
+        loop: asyncio.AbstractEventLoop,
+        spawn: Spawn,
+        system: ServingSystem = OS,
+    ) -> None:
         self.host = host
         self.settings = settings
         self.loop = loop
         self.system = system
         commands = connection_commands.COMMANDS
         shard = self.shard = Shard(
-            host, settings, callbacks, loop, spawn, commands, self, system,
+            host,
+            settings,
+            callbacks,
+            loop,
+            spawn,
+            commands,
+            self,
+            system,
             system.make_snapshot_writer,
-        )  # fmt: skip
+        )
         self.state = shard.state
         self.link = shard.link
         self.availability = shard.availability
@@ -85,9 +97,12 @@ class NodeService:
         self.direct = DirectReads(shard, front)
         self.readiness = Readiness(host, loop, settings, shard)
         self.timers = TimerDriver(
-            host, loop, shard.versions.machines,
-            lambda words, answer: self.call(Call(words, 0, answer)), shard.clocks.now_ms,
-        )  # fmt: skip
+            host,
+            loop,
+            shard.versions.machines,
+            lambda words, answer: self.call(Call(words, 0, answer)),
+            shard.clocks.now_ms,
+        )
         self.startup_access = StartupAccess(
             host, loop, settings.folder, system.disk, shard, self.readiness
         )
@@ -187,9 +202,13 @@ class NodeService:
             return
         try:
             self.ports = Ports(
-                self.loop, self.front, self.settings, self._listener, self._others,
+                self.loop,
+                self.front,
+                self.settings,
+                self._listener,
+                self._others,
                 self.system.make_client_port,
-            )  # fmt: skip
+            )
         except ConfigError as error:  # a file has changed since the node began to start
             self.state.fail(str(error), 1)
 

@@ -204,9 +204,13 @@ def _is_here(host: str) -> bool:
 
 
 def listen(
-    host: str, port: int, backlog: int, purpose: str, flag: str = "-a",
+    host: str,
+    port: int,
+    backlog: int,
+    purpose: str,
+    flag: str = "-a",
     has_both_families: bool = True,
-) -> socket.socket:  # fmt: skip
+) -> socket.socket:
     """A non-blocking listening socket; raises StartError naming the port and what to do.
 
     With `has_both_families`, the host `::` takes IPv4 clients too.

@@ -70,9 +70,13 @@ class ReadQueue:
     """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, dirty: list[Origin], default: str,
-        arm: Callable[[], None], system: System = OS,
-    ) -> None:  # fmt: skip
+        self,
+        loop: asyncio.AbstractEventLoop,
+        dirty: list[Origin],
+        default: str,
+        arm: Callable[[], None],
+        system: System = OS,
+    ) -> None:
         self._loop = loop
         self._time = loop.time
         self.sink: ReadSink  # it needs the applier, which is built from this queue

@@ -41,9 +41,13 @@ class Reader:
     """The reads of one node. Loop thread only."""
 
     def __init__(
-        self, host: Host, proposer: Proposer, read_queue: ReadQueue, stopwatch: Stopwatch,
+        self,
+        host: Host,
+        proposer: Proposer,
+        read_queue: ReadQueue,
+        stopwatch: Stopwatch,
         holder: HeldReplies | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.host, self._store, self._data_lock = host, host.store, host.data_lock
         self._first_keys = host.store.databases.first_keys
         self.gate = host.command_gate

@@ -43,9 +43,12 @@ class RemoteNode:
     """
 
     def __init__(
-        self, store: Store, machines: Machines, sender: ProgramSender,
+        self,
+        store: Store,
+        machines: Machines,
+        sender: ProgramSender,
         connect: Callable[[], socket.socket],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.status: dict[str, Any] = {}  # as the owner last reported it
         self.has_status = threading.Event()
         self.is_established = False  # this server's node is past its first start

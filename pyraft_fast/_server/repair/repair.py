@@ -172,9 +172,15 @@ class Repair:
             text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
             text += f"; {culprit!r} was suspended" if suspended else ""
         declaration = Declaration(
-            self._repairs.count + 1, self._clocks.now_ms() + VALID_MS, nid, track.index,
-            [*track.saved()], is_majority, culprit, text,
-        )  # fmt: skip
+            self._repairs.count + 1,
+            self._clocks.now_ms() + VALID_MS,
+            nid,
+            track.index,
+            [*track.saved()],
+            is_majority,
+            culprit,
+            text,
+        )
         self._link.propose_control([REPAIR, *declaration])
 
     def _culprit(self) -> str:

@@ -59,9 +59,14 @@ class Housekeeping:
     """Tells the parts that time has passed. Loop thread only. `arm` asks for a `sweep`."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, parts: TimedParts,
-        repair: Repair, arm: DeferredCall,
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        parts: TimedParts,
+        repair: Repair,
+        arm: DeferredCall,
+    ) -> None:
         self._host, self._loop, self._parts = host, loop, parts
         self._settings = settings
         self._repair, self.arm = repair, arm

@@ -174,9 +174,11 @@ class Readiness:
         is_lasting = self._disputed_seconds > 1 + 2 * self._settings.election_ms[1] / 1000
         disputed = self._disputed() if is_lasting and not unready else ""
         return {
-            "unready": unready, "replaying": replaying, "slots_disputed": disputed,
+            "unready": unready,
+            "replaying": replaying,
+            "slots_disputed": disputed,
             "replay_remaining": left if replaying else 0,
-        }  # fmt: skip
+        }
 
     def status_requested(self) -> None:
         """Count a second in which consensus owes us a status."""

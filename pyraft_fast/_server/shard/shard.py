@@ -81,10 +81,17 @@ class Shard:
     """
 
     def __init__(
-        self, host: Host, settings: Settings, callbacks: Callbacks, loop: asyncio.AbstractEventLoop,
-        spawn: Spawn, about_connections: Commands, owner: ShardOwner, system: System,
+        self,
+        host: Host,
+        settings: Settings,
+        callbacks: Callbacks,
+        loop: asyncio.AbstractEventLoop,
+        spawn: Spawn,
+        about_connections: Commands,
+        owner: ShardOwner,
+        system: System,
         make_snapshot_writer: Callable[..., SnapshotWriter],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._host, self._loop, self._owner, store = host, loop, owner, host.store
         self.started_ms = system.wall_ms()
         host.command_gate.reset(loop.time)
@@ -104,9 +111,17 @@ class Shard:
         self.rows = DispatchTable(host, versions, about_connections)
         self.proposer = Proposer(loop, self.dirty, owner.resume, arm)
         self.guard = Guard(
-            host, loop, settings, system.disk, link, state, arm, self._halt, self._update_loading,
+            host,
+            loop,
+            settings,
+            system.disk,
+            link,
+            state,
+            arm,
+            self._halt,
+            self._update_loading,
             lambda: self._repair.differs(),
-        )  # fmt: skip
+        )
         self.outcomes = OutcomeLog(host, loop, settings, versions, self.stall, system.disk)
         self.read_queue = ReadQueue(loop, self.dirty, settings.reads, arm, system)
         stopwatch, holder = self.rows.stopwatch, self.guard.holder
@@ -114,13 +129,29 @@ class Shard:
         evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system, owner, self.proposer)
         self.applier = Applier(
-            host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
-            self.guard.track, versions.foreign, lambda: versions.has_others, system,
-        )  # fmt: skip
+            host,
+            self.rows,
+            self.proposer,
+            self.read_queue,
+            self.dirty,
+            self._membership,
+            self.guard.track,
+            versions.foreign,
+            lambda: versions.has_others,
+            system,
+        )
         self.saving = SnapshotScheduler(
-            loop, settings, store, self.rows, self.applier, link, state, system,
-            make_snapshot_writer, self._snapshot_taken,
-        )  # fmt: skip
+            loop,
+            settings,
+            store,
+            self.rows,
+            self.applier,
+            link,
+            state,
+            system,
+            make_snapshot_writer,
+            self._snapshot_taken,
+        )
         self.loader = SnapshotLoader(
             loop, self.applier, state, system, self._load_began, self._load_ended
         )
@@ -129,23 +160,53 @@ class Shard:
         self.clocks = Clocks(host, loop, link, versions, self._update_serving, system)
         self.expiry = Expiry(loop, store, self.proposer, self.clocks.now_ms)
         self.availability = Availability(
-            loop, state, self.roles, versions, self.clocks, self.guard, self.stall, self.reader,
-            arm, owner, lambda: self.stage.wake(),
-        )  # fmt: skip
+            loop,
+            state,
+            self.roles,
+            versions,
+            self.clocks,
+            self.guard,
+            self.stall,
+            self.reader,
+            arm,
+            owner,
+            lambda: self.stage.wake(),
+        )
         self._repair = Repair(host, loop, settings, self)
         self.watchdog = self._make_watchdog(settings, system)
         self.supervisor = CallSupervisor(
-            host, settings, versions.executor, link, self.watchdog,
-            lambda: self.roles.reported.term, system,
-        )  # fmt: skip
+            host,
+            settings,
+            versions.executor,
+            link,
+            self.watchdog,
+            lambda: self.roles.reported.term,
+            system,
+        )
         self.stage = Stage(
-            host, loop, self.applier, self.reader, self.rows.failures, state, self.availability,
-            self.clocks, self.supervisor, versions.rollout, self.resume_log, system,
-        )  # fmt: skip
+            host,
+            loop,
+            self.applier,
+            self.reader,
+            self.rows.failures,
+            state,
+            self.availability,
+            self.clocks,
+            self.supervisor,
+            versions.rollout,
+            self.resume_log,
+            system,
+        )
         self.takeover = Takeover(
-            host, self.proposer, link, self.roles, self.availability, self.events,
-            self.stage.handoff.extend_pause, self.reader.catch_up,
-        )  # fmt: skip
+            host,
+            self.proposer,
+            link,
+            self.roles,
+            self.availability,
+            self.events,
+            self.stage.handoff.extend_pause,
+            self.reader.catch_up,
+        )
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
         self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, arm)
@@ -228,10 +289,18 @@ class Shard:
 
     def _start_consensus(self) -> None:
         events = ConsensusEvents(
-            self._ready, self._role, self._resend, self.link.requests.done,
-            partial(log_line, self._host), lambda status, text: self.state.fail(text, status),
-            self.turn.drain, self._ended, self._receive, self.saving.ask, self.stage.add,
-        )  # fmt: skip
+            self._ready,
+            self._role,
+            self._resend,
+            self.link.requests.done,
+            partial(log_line, self._host),
+            lambda status, text: self.state.fail(text, status),
+            self.turn.drain,
+            self._ended,
+            self._receive,
+            self.saving.ask,
+            self.stage.add,
+        )
         self.link.begin(events)
 
     def _ready(self, ready: Ready) -> None:

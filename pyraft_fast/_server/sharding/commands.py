@@ -44,9 +44,13 @@ VIEWS: Final[dict[str, Callable[[TopologyView], Any]]] = {
 
 
 @COMMANDS.connection(
-    "RAFT.LINK <HELLO|PROVE|CALL> argument ...", "0.3.0", "Carries the calls between groups.",
-    before_auth=True, acl="connection", before_joining=True,
-)  # fmt: skip
+    "RAFT.LINK <HELLO|PROVE|CALL> argument ...",
+    "0.3.0",
+    "Carries the calls between groups.",
+    before_auth=True,
+    acl="connection",
+    before_joining=True,
+)
 def link(connection: Any, words: Words) -> object:
     handler = connection.front.rows.router.commands.get(LINK)
     if handler is None:

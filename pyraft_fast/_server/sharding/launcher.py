@@ -169,5 +169,8 @@ def _supervise(
             due[number] = now + pauses[number]
             logger.error(
                 "the node of group %d has ended with status %d, and starts again in %.0f s; the "
-                "other groups go on", number, status, pauses[number],
-            )  # fmt: skip
+                "other groups go on",
+                number,
+                status,
+                pauses[number],
+            )

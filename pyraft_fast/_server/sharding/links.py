@@ -60,9 +60,14 @@ class Links:
         self._began, self._is_recovered = replica.loop.time(), False
 
     async def call(
-        self, group: int, verb: str, *arguments: object, kind: Any = Any,
-        seconds: float = CALL_SECONDS, only: str = "",
-    ) -> Any:  # fmt: skip
+        self,
+        group: int,
+        verb: str,
+        *arguments: object,
+        kind: Any = Any,
+        seconds: float = CALL_SECONDS,
+        only: str = "",
+    ) -> Any:
         """Try a group's members in turn, or `only` one, and return a result of type `kind`.
 
         Raises Uncertain if the call may have run, and another RaftException if it has not.

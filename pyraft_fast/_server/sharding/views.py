@@ -55,11 +55,17 @@ class TopologyView:
 
         def node(report: Report, member: GroupMember) -> Map:
             host, port = split_addr(member.address)
-            return Map({
-                "id": member.id, "port": port, "ip": host, "endpoint": host,
-                "role": "master" if member is report.members[0] else "replica",
-                "replication-offset": 0, "health": "online" if _is_up(report, member) else "fail",
-            })  # fmt: skip
+            return Map(
+                {
+                    "id": member.id,
+                    "port": port,
+                    "ip": host,
+                    "endpoint": host,
+                    "role": "master" if member is report.members[0] else "replica",
+                    "replication-offset": 0,
+                    "health": "online" if _is_up(report, member) else "fail",
+                }
+            )
 
         return [
             Map(
@@ -119,31 +125,35 @@ class TopologyView:
 
     def _migration(self, move: Move) -> Map:
         masters = {number: report.members[0].id for number, report, _ in self._groups}
-        return Map({
-            "name": move.name,
-            "operation": "EXPORT" if move.source == self._state.number else "IMPORT",
-            "slot_ranges": str(move.slots),
-            "target_node": masters.get(move.target, ""),
-            "source_node": masters.get(move.source, ""),
-            "create_time": move.created_ms // 1000,
-            "last_update_time": move.updated_ms // 1000,
-            "state": move.phase,
-            "message": move.message,
-        })  # fmt: skip
+        return Map(
+            {
+                "name": move.name,
+                "operation": "EXPORT" if move.source == self._state.number else "IMPORT",
+                "slot_ranges": str(move.slots),
+                "target_node": masters.get(move.target, ""),
+                "source_node": masters.get(move.source, ""),
+                "create_time": move.created_ms // 1000,
+                "last_update_time": move.updated_ms // 1000,
+                "state": move.phase,
+                "message": move.message,
+            }
+        )
 
     def groups(self) -> list[object]:
         """RAFT.GROUPS."""
         return [
-            Map({
-                "group": number,
-                "is_mine": int(number == self._state.number),
-                "is_up": int(report.is_serving),
-                "leader_id": report.members[0].id,
-                "addresses": [member.address for member in report.members],
-                "slots": [list(ends) for ends in slots.ranges],
-            })
+            Map(
+                {
+                    "group": number,
+                    "is_mine": int(number == self._state.number),
+                    "is_up": int(report.is_serving),
+                    "leader_id": report.members[0].id,
+                    "addresses": [member.address for member in report.members],
+                    "slots": [list(ends) for ends in slots.ranges],
+                }
+            )
             for number, report, slots in self._groups
-        ]  # fmt: skip
+        ]
 
     def figures(self) -> dict[str, object]:
         """The figures for metrics and the status page."""

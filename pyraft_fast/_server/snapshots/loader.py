@@ -18,9 +18,14 @@ class SnapshotLoader:
     """Calls `on_begin` with the path, and `on_end` when all is loaded. Loop thread only."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, applier: Applier, state: ShardState,
-        system: System, on_begin: Callable[[str], None], on_end: Callable[[Consensus | None], None],
-    ) -> None:  # fmt: skip
+        self,
+        loop: asyncio.AbstractEventLoop,
+        applier: Applier,
+        state: ShardState,
+        system: System,
+        on_begin: Callable[[str], None],
+        on_end: Callable[[Consensus | None], None],
+    ) -> None:
         self._loop, self._applier, self._state = loop, applier, state
         self._system, self._on_begin, self._on_end = system, on_begin, on_end
         self._next_step: asyncio.Handle | None = None

@@ -39,10 +39,18 @@ class SnapshotScheduler:
     """The snapshots of one shard. Loop thread only."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, settings: Settings, store: Store,
-        rows: DispatchTable, applier: Applier, link: Link, state: ShardState, system: System,
-        make_writer: Callable[..., SnapshotWriter], on_taken: Callable[[int], None],
-    ) -> None:  # fmt: skip
+        self,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        store: Store,
+        rows: DispatchTable,
+        applier: Applier,
+        link: Link,
+        state: ShardState,
+        system: System,
+        make_writer: Callable[..., SnapshotWriter],
+        on_taken: Callable[[int], None],
+    ) -> None:
         self._system = system
         self._loop = loop
         self._settings = settings

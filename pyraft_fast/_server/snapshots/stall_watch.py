@@ -15,9 +15,12 @@ class StallWatch:
     """Calls `on_stall` once, when process `pid` has slept for `seconds_max`. Loop thread only."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, pid: int, seconds_max: float,
+        self,
+        loop: asyncio.AbstractEventLoop,
+        pid: int,
+        seconds_max: float,
         on_stall: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop = loop
         self._meter = SleepMeter(pid)
         self._seconds_max = seconds_max

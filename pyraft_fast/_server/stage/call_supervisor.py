@@ -65,9 +65,15 @@ class CallSupervisor:
     """Marks, times and isolates calls. Loop thread only."""
 
     def __init__(
-        self, host: Host, settings: Settings, executor: Executor, link: Link, watchdog: Watchdog,
-        term: Callable[[], int], system: System,
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        settings: Settings,
+        executor: Executor,
+        link: Link,
+        watchdog: Watchdog,
+        term: Callable[[], int],
+        system: System,
+    ) -> None:
         self._host, self._settings, self._executor = host, settings, executor
         self._link = link
         self._system = system
@@ -201,9 +207,12 @@ class CallSupervisor:
             signal.alarm(0)
 
     def run(
-        self, calls: Sequence[list[Any]], place: int, failure: Callable[[str, BaseException], Any],
+        self,
+        calls: Sequence[list[Any]],
+        place: int,
+        failure: Callable[[str, BaseException], Any],
         is_alone: Callable[[], bool],
-    ) -> Result | None:  # fmt: skip
+    ) -> Result | None:
         """Like `Executor.run`, for one of a batch's calls. None while a child is testing it.
 
         `is_alone` tells whether no other write is waiting.

@@ -120,11 +120,20 @@ class Stage:
     """
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, applier: Applier, reader: Reader,
-        failures: dict[str, int], state: ShardState, availability: Availability, clocks: Clocks,
-        supervisor: CallSupervisor, rollout: Rollout, drain_soon: Callable[[], None],
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        applier: Applier,
+        reader: Reader,
+        failures: dict[str, int],
+        state: ShardState,
+        availability: Availability,
+        clocks: Clocks,
+        supervisor: CallSupervisor,
+        rollout: Rollout,
+        drain_soon: Callable[[], None],
         system: System,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._host = host
         self._loop = loop
         self._applier = applier
@@ -531,9 +540,16 @@ class Stage:
         if staged.payload_bytes + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
             staged.parts.append(b"")
         header = ResultHeader(
-            self._new_id(), staged.base or b"", progress.term, progress.since_ms, progress.until_ms,
-            len(staged.changes), len(staged.parts) - 1, staged.parts.pop(), staged.places(),
-        )  # fmt: skip
+            self._new_id(),
+            staged.base or b"",
+            progress.term,
+            progress.since_ms,
+            progress.until_ms,
+            len(staged.changes),
+            len(staged.parts) - 1,
+            staged.parts.pop(),
+            staged.places(),
+        )
         if progress.errors:
             self._results.own_errors[header.id] = progress.errors
         is_early = staged.early_ms and self._leads

@@ -45,10 +45,16 @@ class Takeover:
     """Watches the leader, and answers the nodes that watch this one."""
 
     def __init__(
-        self, host: Host, proposer: Proposer, link: Link, roles: Roles,
-        availability: Availability, events: Events, on_busy: Callable[[], None],
+        self,
+        host: Host,
+        proposer: Proposer,
+        link: Link,
+        roles: Roles,
+        availability: Availability,
+        events: Events,
+        on_busy: Callable[[], None],
         catch_up: Callable[[], Future],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._host = host
         self._proposer, self._link, self._roles = proposer, link, roles
         self._availability, self._events = availability, events

@@ -30,9 +30,13 @@ class TimerDriver:
     """`submit` runs a command, and `log_time_ms` is the log's clock. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, machines: MachineVersions,
-        submit: Callable[[list[Any], Future], object], log_time_ms: Callable[[], int],
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        machines: MachineVersions,
+        submit: Callable[[list[Any], Future], object],
+        log_time_ms: Callable[[], int],
+    ) -> None:
         self._host = host
         self._loop = loop
         self._machines = machines

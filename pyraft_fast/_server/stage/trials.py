@@ -45,9 +45,13 @@ class Trials:
     """`convict(call_id, is_endless, what)` records a verdict, and returns the caller's error."""
 
     def __init__(
-        self, settings: Settings, executor: Executor, suspects: Suspects, system: System,
+        self,
+        settings: Settings,
+        executor: Executor,
+        suspects: Suspects,
+        system: System,
         convict: Callable[[CallId, bool, str], CommandError],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._settings = settings
         self._executor = executor
         self._suspects = suspects

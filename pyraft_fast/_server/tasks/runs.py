@@ -77,9 +77,12 @@ class LoopRun:
     """A coroutine function in an event loop. `on_done` is called when it has ended."""
 
     def __init__(
-        self, task: Task, given: tuple[object, ...], loop: asyncio.AbstractEventLoop,
+        self,
+        task: Task,
+        given: tuple[object, ...],
+        loop: asyncio.AbstractEventLoop,
         on_done: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.title = title_of(task)
         self._call: Callable[[], Awaitable[object]] = partial(task, *given)
         self._loop = loop

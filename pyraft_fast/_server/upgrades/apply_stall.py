@@ -58,9 +58,13 @@ class ApplyStall:
     """Handles a `CannotApply` until the log can continue. Loop thread only."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, state: ShardState, versions: Versions,
-        on_known: Callable[[], None], find_data: Callable[[CannotApply], None],
-    ) -> None:  # fmt: skip
+        self,
+        loop: asyncio.AbstractEventLoop,
+        state: ShardState,
+        versions: Versions,
+        on_known: Callable[[], None],
+        find_data: Callable[[CannotApply], None],
+    ) -> None:
         self._loop = loop
         self._state = state
         self._versions = versions

@@ -32,9 +32,14 @@ class CannotApply(RaftException):
     """
 
     def __init__(
-        self, text: str, index: int, name: str = "", is_begun: bool = False,
-        is_applied: bool = False, cure: str = CURE,
-    ) -> None:  # fmt: skip
+        self,
+        text: str,
+        index: int,
+        name: str = "",
+        is_begun: bool = False,
+        is_applied: bool = False,
+        cure: str = CURE,
+    ) -> None:
         super().__init__(text)
         self.index = index
         self.name = name

@@ -26,9 +26,13 @@ class Rollout:
     """The other releases among the members. Loop thread only."""
 
     def __init__(
-        self, releases: PeerReleases, peers: PeerPrograms, time: Callable[[], float],
-        send_note: Callable[[str, bytes], None], warn: Callable[[str], None],
-    ) -> None:  # fmt: skip
+        self,
+        releases: PeerReleases,
+        peers: PeerPrograms,
+        time: Callable[[], float],
+        send_note: Callable[[str, bytes], None],
+        warn: Callable[[str], None],
+    ) -> None:
         self._releases = releases
         self._peers = peers
         self._time = time

@@ -141,9 +141,13 @@ class Versions:
     """
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, owner: VersionOwner, folder: str,
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        owner: VersionOwner,
+        folder: str,
         disk: Disk = OS_DISK,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._disk = disk
         self.host = host
         self.loop = loop

@@ -36,8 +36,11 @@ class SampleHistory:
         syncs = {1000 << power: count for power, count in enumerate(info["syncs"]) if count}
         self._samples.append(
             Sample(
-                info["time"], info["commands_total"], info["written_total"],
-                info["input_bytes"], info["output_bytes"],
+                info["time"],
+                info["commands_total"],
+                info["written_total"],
+                info["input_bytes"],
+                info["output_bytes"],
                 {name: stats.calls for name, stats in info["command_stats"].items() if stats.calls},
                 {
                     "write": _counts(info["commits"].ends()),
@@ -45,7 +48,7 @@ class SampleHistory:
                     "sync": syncs,
                 },
             )
-        )  # fmt: skip
+        )
 
     def rates(self) -> dict[str, list[float]]:
         """Return rates per second, oldest first. An interval with a reset counts as 0."""
@@ -54,9 +57,10 @@ class SampleHistory:
             seconds = max(new.time - old.time, 0.001)
             moved = (new.bytes_in + new.bytes_out) - (old.bytes_in + old.bytes_out)
             for name, count in (
-                ("commands", new.commands - old.commands), ("writes", new.writes - old.writes),
+                ("commands", new.commands - old.commands),
+                ("writes", new.writes - old.writes),
                 ("bytes", moved),
-            ):  # fmt: skip
+            ):
                 found[name].append(round(max(count, 0) / seconds, 1))
         return found
 

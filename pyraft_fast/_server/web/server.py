@@ -137,10 +137,14 @@ class Web:
         asyncio.set_event_loop(loop)
         sampling = loop.create_task(self._sample())
         runner = web.AppRunner(
-            self._application(), access_log=None, shutdown_timeout=END_SECONDS, lingering_time=0,
-            keepalive_timeout=HTTP_CONNECTION_SECONDS_MAX, max_line_size=HTTP_HEADER_BYTES_MAX,
+            self._application(),
+            access_log=None,
+            shutdown_timeout=END_SECONDS,
+            lingering_time=0,
+            keepalive_timeout=HTTP_CONNECTION_SECONDS_MAX,
+            max_line_size=HTTP_HEADER_BYTES_MAX,
             max_field_size=HTTP_HEADER_BYTES_MAX,
-        )  # fmt: skip
+        )
         try:
             loop.run_until_complete(runner.setup())
             server = loop.run_until_complete(

@@ -75,11 +75,17 @@ def _machine(
         runs = info["stage_times"].get(name)
         times = runs or (stats and stats.times)
         if stats is not None and (stats.calls or stats.failed or stats.refused or runs):
-            commands.append({
-                "name": name, "rate": rates.get(name, 0), "calls": stats.calls,
-                "errors": stats.failed + stats.refused,
-                "times": [times.share_ns(at) / 1e6 for at in (0.5, 0.99)] if times.count else None,
-            })  # fmt: skip
+            commands.append(
+                {
+                    "name": name,
+                    "rate": rates.get(name, 0),
+                    "calls": stats.calls,
+                    "errors": stats.failed + stats.refused,
+                    "times": [times.share_ns(at) / 1e6 for at in (0.5, 0.99)]
+                    if times.count
+                    else None,
+                }
+            )
     timers = [one for one in info["timers"] if one["field"].partition(".")[0] == machine["name"]]
     counts = {kind: sum(one[kind] for one in timers) for kind in ("waiting", "failing", "held")}
     commands.sort(key=lambda one: (-one["rate"], -one["calls"]))

@@ -71,9 +71,12 @@ class Proposer:
     """Open, unsent and sent batches of this node. Loop thread only, except for `send_direct`."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, dirty: list[Origin], resume: Callable[[], None],
+        self,
+        loop: asyncio.AbstractEventLoop,
+        dirty: list[Origin],
+        resume: Callable[[], None],
         arm: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop = loop
         self._time = loop.time
         self._arm = arm  # schedules `sweep`

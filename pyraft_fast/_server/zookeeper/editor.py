@@ -51,9 +51,14 @@ class Editor:
     """
 
     def __init__(
-        self, stored: Mapping[str, Znode], zxid: int, now_ms: int, session: int,
-        identities: Sequence[str], count_ephemerals: Callable[[], int],
-    ) -> None:  # fmt: skip
+        self,
+        stored: Mapping[str, Znode],
+        zxid: int,
+        now_ms: int,
+        session: int,
+        identities: Sequence[str],
+        count_ephemerals: Callable[[], int],
+    ) -> None:
         self._stored = stored
         self._now_ms = now_ms
         self._session = session
@@ -128,15 +133,23 @@ class Editor:
         if flags & EPHEMERAL:
             self._add_ephemeral()
         znode = self.znodes[path] = Znode(
-            czxid=zxid, mzxid=zxid, pzxid=zxid, ctime=self._now_ms, mtime=self._now_ms,
+            czxid=zxid,
+            mzxid=zxid,
+            pzxid=zxid,
+            ctime=self._now_ms,
+            mtime=self._now_ms,
             owner=self._session if flags & EPHEMERAL else -write.ttl_ms,
-            data_bytes=len(write.data or b""), is_container=flags == CONTAINER, acl=acl,
-        )  # fmt: skip
+            data_bytes=len(write.data or b""),
+            is_container=flags == CONTAINER,
+            acl=acl,
+        )
         self.data[path] = write.data
         self.znodes[parent_path] = replace(
-            parent, pzxid=zxid, children=parent.children + 1,
+            parent,
+            pzxid=zxid,
+            children=parent.children + 1,
             children_created=parent.children_created + 1,
-        )  # fmt: skip
+        )
         self.events += [(Event.CREATED, path), (Event.CHILDREN_CHANGED, parent_path)]
         return pack_text(path) + (b"" if write.op == Op.CREATE else znode.stat())
 
@@ -151,9 +164,12 @@ class Editor:
         old = self._require(write.path, znodes.WRITE)
         _check_version(write, old.version)
         new = self.znodes[write.path] = replace(
-            old, mzxid=self.zxid, mtime=self._now_ms, version=int32(old.version + 1),
+            old,
+            mzxid=self.zxid,
+            mtime=self._now_ms,
+            version=int32(old.version + 1),
             data_bytes=len(write.data or b""),
-        )  # fmt: skip
+        )
         self.data[write.path] = write.data
         self.events.append((Event.DATA_CHANGED, write.path))
         return new.stat()

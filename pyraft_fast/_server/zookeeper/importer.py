@@ -97,9 +97,17 @@ def _copy(path: str, data_reply: FieldReader, acl_reply: FieldReader) -> Copy:
     if not owner and any(entry.scheme == "digest" and entry.id.endswith(":x") for entry in acl):
         raise _hidden(path)
     znode = Znode(
-        czxid, mzxid, pzxid, ctime, mtime, version, aversion, owner,
-        children_created=(cversion + children) % 2**32 // 2, acl=() if acl == OPEN else acl,
-    )  # fmt: skip
+        czxid,
+        mzxid,
+        pzxid,
+        ctime,
+        mtime,
+        version,
+        aversion,
+        owner,
+        children_created=(cversion + children) % 2**32 // 2,
+        acl=() if acl == OPEN else acl,
+    )
     return Copy(path, znode, data)
 
 
@@ -113,9 +121,12 @@ def _batches(copies: list[Copy]) -> Iterator[list[Copy]]:
 
 
 def copy_tree(
-    url: str, password: str | None, target: Client, show: Callable[[str], None],
+    url: str,
+    password: str | None,
+    target: Client,
+    show: Callable[[str], None],
     warn: Callable[[str], None],
-) -> int:  # fmt: skip
+) -> int:
     """Copy the tree, and return the number of znodes. Raises RaftException."""
     try:
         named = urlsplit(url)

@@ -80,13 +80,21 @@ def answer_word(
     mode = "leader" if node.is_leader else "follower"
     if word == "mntr":
         shown = {
-            "version": VERSION, "server_state": mode, "avg_latency": average, "max_latency": most,
-            "min_latency": least, "packets_received": total.received, "packets_sent": total.sent,
-            "num_alive_connections": len(clients), "outstanding_requests": outstanding,
-            "znode_count": len(mirror.znodes), "watch_count": mirror.watches.count,
+            "version": VERSION,
+            "server_state": mode,
+            "avg_latency": average,
+            "max_latency": most,
+            "min_latency": least,
+            "packets_received": total.received,
+            "packets_sent": total.sent,
+            "num_alive_connections": len(clients),
+            "outstanding_requests": outstanding,
+            "znode_count": len(mirror.znodes),
+            "watch_count": mirror.watches.count,
             "ephemerals_count": sum(map(len, mirror.ephemerals.values())),
-            "approximate_data_size": mirror.size_bytes, "global_sessions": len(mirror.sessions),
-        }  # fmt: skip
+            "approximate_data_size": mirror.size_bytes,
+            "global_sessions": len(mirror.sessions),
+        }
         return "".join(f"zk_{name}\t{value}\n" for name, value in shown.items())
     lines = (
         f" /{client.address}[1](queued={client.received - client.replies},recved={client.received},"

@@ -137,9 +137,11 @@ class Server:
             self.node.check_peer(client)
             context = self.node.tls_context()
             await self._loop.connect_accepted_socket(
-                lambda: ZkConnection(self), client, ssl=context,
+                lambda: ZkConnection(self),
+                client,
+                ssl=context,
                 ssl_handshake_timeout=None if context is None else LOGIN_SECONDS,
-            )  # fmt: skip
+            )
         except (RaftException, OSError) as error:
             self.warn("refused a ZooKeeper client", error)
             client.close()

@@ -58,9 +58,18 @@ class Znode(msgspec.Struct, frozen=True, array_like=True):
         """Encode its Stat."""
         cversion = int32(2 * self.children_created - self.children)  # creations plus deletions
         return STAT.pack(
-            self.czxid, self.mzxid, self.ctime, self.mtime, self.version, cversion, self.aversion,
-            self.session, self.data_bytes, self.children, self.pzxid,
-        )  # fmt: skip
+            self.czxid,
+            self.mzxid,
+            self.ctime,
+            self.mtime,
+            self.version,
+            cversion,
+            self.aversion,
+            self.session,
+            self.data_bytes,
+            self.children,
+            self.pzxid,
+        )
 
     def allows(self, permissions: int, identities: Sequence[str]) -> bool:
         """Whether a client with these identities has any of the permissions."""

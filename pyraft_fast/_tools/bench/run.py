@@ -144,11 +144,19 @@ def _parser() -> argparse.ArgumentParser:
     length("--full", action="store_true", help="about two hours")
     add, count = parser.add_argument, _above_zero(int)
     add("--only", metavar="NAMES", type=_names([*SUITES]), help="run only these suites")
-    add("--peers", metavar="NAMES", type=_names([*PEERS, "pyraft"]),
+    add(
+        "--peers",
+        metavar="NAMES",
+        type=_names([*PEERS, "pyraft"]),
         help=f"servers to compare with: {', '.join(PEERS)} (default: all but redis, which keeps "
-        "nothing on disk)")  # fmt: skip
-    add("--peer-python", metavar="PYTHON", default=sys.executable,
-        help="an interpreter that has PyPI's pyraft and pysyncobj")  # fmt: skip
+        "nothing on disk)",
+    )
+    add(
+        "--peer-python",
+        metavar="PYTHON",
+        default=sys.executable,
+        help="an interpreter that has PyPI's pyraft and pysyncobj",
+    )
     add("--before", metavar="FOLDER", type=_build, help="compare with another built checkout")
     add("--seconds", type=_above_zero(float), help="the length of one run")
     add("--rounds", type=count, help="the number of runs, whose median is reported")
@@ -161,7 +169,12 @@ def _parser() -> argparse.ArgumentParser:
     )
     add("--json", metavar="FILE", type=_file, help="save every run as JSON")
     add("--html", metavar="FILE", type=_file, help="save a page with charts")
-    add("--dir", metavar="FOLDER", type=_folder, default=Path(),
-        help="where the servers' files go (default: here)")  # fmt: skip
+    add(
+        "--dir",
+        metavar="FOLDER",
+        type=_folder,
+        default=Path(),
+        help="where the servers' files go (default: here)",
+    )
     add("--keep", action="store_true", help="keep the servers' files")
     return parser

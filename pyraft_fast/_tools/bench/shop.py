@@ -42,12 +42,17 @@ class Shop(Machine):
         rng, start = random.Random(first), datetime(2026, 1, 1, tzinfo=timezone.utc)
         for number in range(first, first + count):
             self.orders[number] = Order(
-                number=number, customer=UUID(int=rng.getrandbits(16) << 100),
+                number=number,
+                customer=UUID(int=rng.getrandbits(16) << 100),
                 email=f"{rng.getrandbits(32):x}.{number}@example.org",
                 status=rng.choice(["new", "paid", "sent"]),
-                created=start + timedelta(seconds=rng.random() * 3e7), total=Decimal("12.50"),
-                amount=3, is_gift=False, note="Leave it at the door.", tags=["pen", "ink"],
-            )  # fmt: skip
+                created=start + timedelta(seconds=rng.random() * 3e7),
+                total=Decimal("12.50"),
+                amount=3,
+                is_gift=False,
+                note="Leave it at the door.",
+                tags=["pen", "ink"],
+            )
 
     @read
     def lists(self) -> int:

@@ -74,10 +74,14 @@ class DevMember:
         reading, writing = os.pipe()
         try:
             self.process = subprocess.Popen(
-                self._command, env=self._environment, stdin=subprocess.DEVNULL, stdout=writing,
-                stderr=writing, start_new_session=True,  # Ctrl-C reaches it once, through us
+                self._command,
+                env=self._environment,
+                stdin=subprocess.DEVNULL,
+                stdout=writing,
+                stderr=writing,
+                start_new_session=True,  # Ctrl-C reaches it once, through us
                 preexec_fn=signal_when_orphaned(signal.SIGTERM),
-            )  # fmt: skip
+            )
         except OSError as error:
             os.close(reading)
             raise StartError(f"cannot run {self._command[0]}: {error.strerror}") from None

@@ -353,10 +353,15 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
         if status.get(work):
             yield f"  in progress: {printable(status[work])}"
     members = [
-        [member["id"], member["address"], "-" if member["state"] == "down" else member["role"],
-         member["state"], member["lag"]]
+        [
+            member["id"],
+            member["address"],
+            "-" if member["state"] == "down" else member["role"],
+            member["state"],
+            member["lag"],
+        ]
         for member in status["members"]
-    ]  # fmt: skip
+    ]
     yield from _table("NODE ADDRESS ROLE STATE LAG", members)
     groups = [
         [row["group"], row["leader"], row["slots"], len(row["members"]), ",".join(row["down"])]

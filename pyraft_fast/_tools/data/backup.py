@@ -112,9 +112,12 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 
 def _from_any_node(
-    connect: Callable[[], Client], node: Address | None, save: Callable[[Iterator[bytes]], object],
-    progress: ProgressLine, title: str = "",
-) -> None:  # fmt: skip
+    connect: Callable[[], Client],
+    node: Address | None,
+    save: Callable[[Iterator[bytes]], object],
+    progress: ProgressLine,
+    title: str = "",
+) -> None:
     """Save a backup. If a node fails, as when its disk is full, start again with the next."""
     failed = set()
     while True:

@@ -99,9 +99,13 @@ def _parser() -> argparse.ArgumentParser:
     parser = FlagParser(prog="pyraft-fast rebalance", description=DESCRIPTION, allow_abbrev=False)
     parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
-        "--remove", type=int, action="append", default=[], metavar="GROUP",
+        "--remove",
+        type=int,
+        action="append",
+        default=[],
+        metavar="GROUP",
         help="move all slots away from this group, and remove it from the cluster",
-    )  # fmt: skip
+    )
     parser.add_argument("--dry-run", action="store_true", help="only show the moves")
     add_client_flags(parser)
     return parser

@@ -48,10 +48,14 @@ class _ReplayApplier(Applier):
 
     def __init__(self, service: NodeService, track: Track) -> None:
         super().__init__(
-            service.host, service.shard.rows, service.shard.proposer,
-            service.shard.read_queue, service.shard.dirty,
-            lambda: None, track,
-        )  # fmt: skip
+            service.host,
+            service.shard.rows,
+            service.shard.proposer,
+            service.shard.read_queue,
+            service.shard.dirty,
+            lambda: None,
+            track,
+        )
         self.incarnation = NO_NODE
         self._versions = service.shard.versions
         self.missing: Counter[str] = Counter()

@@ -98,10 +98,15 @@ class Command(Generic[M, P, R]):
     """A method that is a command of its machine."""
 
     def __init__(
-        self, method: Callable[Concatenate[M, P], R], is_write: bool, waits: bool,
-        grows: bool = False, since: int | None = None, is_internal: bool = False,
+        self,
+        method: Callable[Concatenate[M, P], R],
+        is_write: bool,
+        waits: bool,
+        grows: bool = False,
+        since: int | None = None,
+        is_internal: bool = False,
         is_idle: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.method = method
         self.is_write = is_write
         self.waits = waits
@@ -137,15 +142,25 @@ def write(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
 
 @overload
 def write(
-    *, waits: bool = False, grows: bool = True, since: int | None = None, internal: bool = False,
+    *,
+    waits: bool = False,
+    grows: bool = True,
+    since: int | None = None,
+    internal: bool = False,
     idle: bool = False,
-) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...  # fmt: skip
+) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
 
 
 def write(
-    method: Any = None, /, *, waits: bool = False, grows: bool = True, since: int | None = None,
-    internal: bool = False, idle: bool = False,
-) -> Any:  # fmt: skip
+    method: Any = None,
+    /,
+    *,
+    waits: bool = False,
+    grows: bool = True,
+    since: int | None = None,
+    internal: bool = False,
+    idle: bool = False,
+) -> Any:
     """A command that changes its machine. It takes effect once, and every node stores its changes.
 
     The leader runs it, so it may be any Python. It may run more than once, and only one result
@@ -163,9 +178,14 @@ def write(
     An `internal` command can be called only by the node's own program, and not by clients.
     """
     command = partial(
-        Command, is_write=True, waits=waits, grows=grows, since=since, is_internal=internal,
+        Command,
+        is_write=True,
+        waits=waits,
+        grows=grows,
+        since=since,
+        is_internal=internal,
         is_idle=idle,
-    )  # fmt: skip
+    )
     return command if method is None else command(method)
 
 
@@ -211,10 +231,12 @@ def unclaimed_fields(kind: type) -> set[str]:
     """The fields whose converters are hidden by a decorator or a namesake, or are in no class."""
     functions = [(one.field, one.function) for one in Converter.unclaimed]
     return {
-        field for field, function in functions
-        if inspect.isfunction(function) and function.__module__ == kind.__module__
+        field
+        for field, function in functions
+        if inspect.isfunction(function)
+        and function.__module__ == kind.__module__
         and function.__qualname__.rpartition(".")[0] in ("", kind.__qualname__)
-    }  # fmt: skip
+    }
 
 
 def converts(field: str, source: str | None = None) -> Callable[[Callable[..., Any]], Converter]:
@@ -254,9 +276,14 @@ class Machine:
     __assign_table, __assign_attribute, __waiting = assign_table, assign_attribute, NothingYet
 
     def __init_subclass__(
-        cls, name: str | None = None, version: int = 0, earlier: Sequence[type[Machine]] = (),
-        drops: Sequence[str] = (), since: int | None = None, **kwargs: Any,
-    ) -> None:  # fmt: skip
+        cls,
+        name: str | None = None,
+        version: int = 0,
+        earlier: Sequence[type[Machine]] = (),
+        drops: Sequence[str] = (),
+        since: int | None = None,
+        **kwargs: Any,
+    ) -> None:
         super().__init_subclass__(**kwargs)
         check_names(cls, cls.__dict__)
         cls.machine_name = cls.__name__.lower() if name is None else name
@@ -313,9 +340,11 @@ class Machine:
         return self._others(machine)  # type: ignore[return-value]
 
     def wait(
-        self, seconds: float | timedelta | None = None, otherwise: Any = None,
+        self,
+        seconds: float | timedelta | None = None,
+        otherwise: Any = None,
         line: str | None = None,
-    ) -> NoReturn:  # fmt: skip
+    ) -> NoReturn:
         """Undo this command, and run it again when an item that it looked at changes.
 
         After `seconds` (None means no limit) the caller gets `otherwise`. Inside MULTI and scripts

@@ -224,8 +224,11 @@ class Shape(NamedTuple):
         Elsewhere bytes are msgpack.
         """
         title = self.kind.machine_name
-        parts = [(f"{title}.{name}", "") for name, (_, table) in self.tables.items()
-                 if table.kind is bytes]  # fmt: skip
+        parts = [
+            (f"{title}.{name}", "")
+            for name, (_, table) in self.tables.items()
+            if table.kind is bytes
+        ]
         return parts + [(title, name) for name, field in self.fields.items() if field.kind is bytes]
 
     def codes(self, method: Method) -> tuple[int, int]:
@@ -265,8 +268,10 @@ def _inspect(kind: type[Machine]) -> Shape:
         if stated.get("machine_name") == kind.machine_name and stated["machine_version"] > 1:
             logger.warning(
                 "%s states no version, so it takes the data of version 1 without the migration of "
-                "%s; repeat version= and earlier=", kind.__name__, parent.__name__,
-            )  # fmt: skip
+                "%s; repeat version= and earlier=",
+                kind.__name__,
+                parent.__name__,
+            )
     _check_plain(kind.migrate, f"{kind.__name__}.migrate")
     state = StateFields(kind)
     annotated = _hints(kind, kind.__name__, has_extras=True)
@@ -292,17 +297,29 @@ def _inspect(kind: type[Machine]) -> Shape:
     for step, advice in _repeated_steps(kind, state.names.values()):
         logger.warning(
             "%s is also in the version before, so it changes the data a second time. If you have "
-            "only copied it, delete it before you deploy; otherwise %s", step, advice,
-        )  # fmt: skip
+            "only copied it, delete it before you deploy; otherwise %s",
+            step,
+            advice,
+        )
     implicit = implicit_fields(kind, {*hints, *base, *state.names.values(), "_shape"})
     for name, place in (*state.places.items(), *implicit.items()):
         setattr(kind, name, place)
     return Shape(
-        kind, state.tables, state.fields, state.defaults, methods, indexes, steps,
-        state.table_classes, frozenset(state.empties),
-        {name: field.form for name, field in implicit.items()}, state.timers, {}, state.stated,
+        kind,
+        state.tables,
+        state.fields,
+        state.defaults,
+        methods,
+        indexes,
+        steps,
+        state.table_classes,
+        frozenset(state.empties),
+        {name: field.form for name, field in implicit.items()},
+        state.timers,
+        {},
+        state.stated,
         drops,
-    )  # fmt: skip
+    )
 
 
 class StateFields:
@@ -535,13 +552,17 @@ def _check_rest(kind: type[Machine], known: set[str]) -> None:
         if not is_ours and (cls is deque or (is_record(cls) and not is_frozen(cls))):
             logger.warning(
                 "changes to %s.%s would be lost: annotate it with its type to make it part of the "
-                "state, or with ClassVar if it is a constant", kind.__name__, name,
-            )  # fmt: skip
+                "state, or with ClassVar if it is a constant",
+                kind.__name__,
+                name,
+            )
         if _wraps_command(name, value):
             logger.warning(
                 "%s.%s is no command, because another decorator is above @write or @read; move it "
-                "below", kind.__name__, name,
-            )  # fmt: skip
+                "below",
+                kind.__name__,
+                name,
+            )
 
 
 def _wraps_command(name: str, value: Any) -> bool:
@@ -609,10 +630,21 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     if type(since) is not int or not 1 <= since <= version:
         raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
     method = Method(
-        called, command.method, command.is_write, command.waits, command.grows, tuple(parameters),
-        more, answer, signature, since, tuple(keywords), command.is_internal, _skipped(kind, name),
+        called,
+        command.method,
+        command.is_write,
+        command.waits,
+        command.grows,
+        tuple(parameters),
+        more,
+        answer,
+        signature,
+        since,
+        tuple(keywords),
+        command.is_internal,
+        _skipped(kind, name),
         command.is_idle,
-    )  # fmt: skip
+    )
     return _unless_renumbered(kind, name, method) if since < version else method
 
 
@@ -652,8 +684,11 @@ def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method
         return method
     logger.warning(
         "%s does not serve callers of version %d in spite of `since`, because %s has another "
-        "number there", method.name, last, member,
-    )  # fmt: skip
+        "number there",
+        method.name,
+        last,
+        member,
+    )
     return method._replace(skipped=(*method.skipped, range(method.since, last + 1)))
 
 

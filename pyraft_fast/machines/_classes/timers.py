@@ -96,9 +96,13 @@ class TimerTable(StoredDict):
     """The implementation of `Timers`. `methods` are the machine's, by their names in its class."""
 
     def __init__(
-        self, title: str, transaction: MachineTransaction, names: ValueType, form: ValueType,
+        self,
+        title: str,
+        transaction: MachineTransaction,
+        names: ValueType,
+        form: ValueType,
         methods: Mapping[str, Any],
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(title, transaction, names, form)
         self._writes = {name: method for name, method in methods.items() if method.is_write}
         self._functions = {name: method.positional for name, method in self._writes.items()}
@@ -336,9 +340,12 @@ class TimerTable(StoredDict):
         failing = sum(self._by_command.count((name, 1), name) for name in self._commands())
         is_all = ALL in holds_of(self.transaction.databases)
         return {
-            "field": self.title, "waiting": len(self), "failing": failing,
-            "held": len(self) if is_all else len(self._held_keys()), "all_held": int(is_all),
-        }  # fmt: skip
+            "field": self.title,
+            "waiting": len(self),
+            "failing": failing,
+            "held": len(self) if is_all else len(self._held_keys()),
+            "all_held": int(is_all),
+        }
 
     def listing(self, which: str) -> dict[str, Any]:
         """A page of timers: the FAILING ones, the HELD ones, or those that follow a cursor."""

@@ -164,13 +164,18 @@ def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
         return Projected(codec, paths)
     if not isinstance(codec, RecordCodec) or codec.is_array:
         return codec
-    rests = {field.name: [path[1:] for path in paths if path[0] == field.name]
-             for field, _ in codec.fields}  # fmt: skip
+    rests = {
+        field.name: [path[1:] for path in paths if path[0] == field.name]
+        for field, _ in codec.fields
+    }
     part = RecordCodec(dict, None)
-    part.set_fields([
-        (field, projection(inner, rests[field.name]))
-        for field, inner in codec.fields if rests[field.name]
-    ])  # fmt: skip
+    part.set_fields(
+        [
+            (field, projection(inner, rests[field.name]))
+            for field, inner in codec.fields
+            if rests[field.name]
+        ]
+    )
     return part
 
 

@@ -116,25 +116,40 @@ class Index(Generic[V]):
 
     @_warning_of_lone_bound
     def values(
-        self, low: Any = None, high: Any = None, *, limit: int | None = None, offset: int = 0,
+        self,
+        low: Any = None,
+        high: Any = None,
+        *,
+        limit: int | None = None,
+        offset: int = 0,
         reverse: bool = False,
-    ) -> list[V]:  # fmt: skip
+    ) -> list[V]:
         """The values from `low` to `high`, after the first `offset`. A write may change them."""
         return self._query(low, high).values(reverse, limit, offset)
 
     @_warning_of_lone_bound
     def keys(
-        self, low: Any = None, high: Any = None, *, limit: int | None = None, offset: int = 0,
+        self,
+        low: Any = None,
+        high: Any = None,
+        *,
+        limit: int | None = None,
+        offset: int = 0,
         reverse: bool = False,
-    ) -> list[Any]:  # fmt: skip
+    ) -> list[Any]:
         """The keys that these items have in their table."""
         return self._query(low, high).keys(reverse, limit, offset)
 
     @_warning_of_lone_bound
     def items(
-        self, low: Any = None, high: Any = None, *, limit: int | None = None, offset: int = 0,
+        self,
+        low: Any = None,
+        high: Any = None,
+        *,
+        limit: int | None = None,
+        offset: int = 0,
         reverse: bool = False,
-    ) -> list[tuple[Any, V]]:  # fmt: skip
+    ) -> list[tuple[Any, V]]:
         """Their keys and values."""
         query = self._query(low, high)
         return [*map(query.item, query.names(reverse, limit, offset))]
@@ -161,9 +176,15 @@ class Index(Generic[V]):
 
     @_warning_of_lone_bound
     def page(
-        self, low: Any = None, high: Any = None, *, after: str | None = None, limit: int = 100,
-        reverse: bool = False, where: Where[V] = None,
-    ) -> Page[V]:  # fmt: skip
+        self,
+        low: Any = None,
+        high: Any = None,
+        *,
+        after: str | None = None,
+        limit: int = 100,
+        reverse: bool = False,
+        where: Where[V] = None,
+    ) -> Page[V]:
         """Up to `limit` values that follow the cursor `after`, which is an earlier page's `next`.
 
         An item whose fields stay the same is on exactly one page, whatever happens to the others.
@@ -175,9 +196,15 @@ class Index(Generic[V]):
 
     @_warning_of_lone_bound
     def page_items(
-        self, low: Any = None, high: Any = None, *, after: str | None = None, limit: int = 100,
-        reverse: bool = False, where: Where[V] = None,
-    ) -> Page[tuple[Any, V]]:  # fmt: skip
+        self,
+        low: Any = None,
+        high: Any = None,
+        *,
+        after: str | None = None,
+        limit: int = 100,
+        reverse: bool = False,
+        where: Where[V] = None,
+    ) -> Page[tuple[Any, V]]:
         """The same with pairs of key and value."""
         query = self._query(low, high)
         return Page(*query.page(query.item, after, limit, reverse, where))

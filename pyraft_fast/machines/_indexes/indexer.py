@@ -268,8 +268,10 @@ class Indexer(View):
                     self._has_warned = True
                     logger.warning(
                         "an index leaves out %s[%.100r], and any other item like it: %s",
-                        self.table.title, name, self._failures[0],
-                    )  # fmt: skip
+                        self.table.title,
+                        name,
+                        self._failures[0],
+                    )
             end = self.end_of(name)
             for order in self.orders:
                 order.sorted.replace(order.layout.steps, order.layout.list_path, before, after, end)

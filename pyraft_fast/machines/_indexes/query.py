@@ -227,9 +227,13 @@ class Query:
         return count
 
     def page(
-        self, get: Callable[[str], Any], after: str | None, limit: int, reverse: bool,
+        self,
+        get: Callable[[str], Any],
+        after: str | None,
+        limit: int,
+        reverse: bool,
         where: Callable[[Any], object] | None,
-    ) -> tuple[list[Any], str | None]:  # fmt: skip
+    ) -> tuple[list[Any], str | None]:
         """The items that follow a cursor, and the next cursor. It names its item, so none tie."""
         if limit < 1:
             raise CommandError(f"a page needs a limit of at least 1, not {limit}")

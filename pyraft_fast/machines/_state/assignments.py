@@ -69,9 +69,25 @@ def _forward(name: str) -> Callable[..., Any]:
 
 # Python looks up operators in the class, without asking `__getattr__`.
 for _name in (
-    "getitem", "delitem", "contains", "iter", "reversed", "len", "eq", "repr", "or", "ror", "add",
-    "sub", "and", "pos", "ior", "iadd", "isub", "iand",
-):  # fmt: skip
+    "getitem",
+    "delitem",
+    "contains",
+    "iter",
+    "reversed",
+    "len",
+    "eq",
+    "repr",
+    "or",
+    "ror",
+    "add",
+    "sub",
+    "and",
+    "pos",
+    "ior",
+    "iadd",
+    "isub",
+    "iand",
+):
     setattr(AssignedDict, f"__{_name}__", _forward(f"__{_name}__"))
 
 

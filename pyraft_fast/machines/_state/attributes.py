@@ -158,8 +158,10 @@ def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> N
             logger.warning(
                 "%s or earlier code sets %s through the class, which is not replicated; if it is "
                 "state, write self.%s = ..., and otherwise annotate it with ClassVar",
-                command, name, name,
-            )  # fmt: skip
+                command,
+                name,
+                name,
+            )
             continue
         rebound = name
         if not isinstance(owner, type):

@@ -19,9 +19,13 @@ class DefaultTable(StoredDict):
     """A defaultdict. A read gets the default for a missing key too, but does not add it."""
 
     def __init__(
-        self, title: str, transaction: MachineTransaction, names: ValueType, form: ValueType,
+        self,
+        title: str,
+        transaction: MachineTransaction,
+        names: ValueType,
+        form: ValueType,
         factory: Callable[[], Any],
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(title, transaction, names, form)
         self.default_factory = factory
 

@@ -35,5 +35,10 @@ def warn_unstated(command: str, title: str, attribute: str, is_kept: bool) -> No
     logger.warning(
         "%s assigned to an item of %s that had a deadline, and the item %s. If you mean that, "
         "write self.%s.set(key, value, keep_expiry=%s); otherwise pass keep_expiry=%s",
-        command, title, effect, attribute, is_kept, not is_kept,
-    )  # fmt: skip
+        command,
+        title,
+        effect,
+        attribute,
+        is_kept,
+        not is_kept,
+    )

@@ -66,9 +66,12 @@ class StoredFields(StoreView):
     """The fields of a machine that hold one value. One that was never set has its default."""
 
     def __init__(
-        self, title: str, transaction: MachineTransaction, forms: dict[str, ValueType],
+        self,
+        title: str,
+        transaction: MachineTransaction,
+        forms: dict[str, ValueType],
         defaults: dict[str, Any],
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(title, transaction)
         self.forms = self.codecs = forms
         self.defaults = defaults  # as they are stored
@@ -396,8 +399,10 @@ class StoredDict(StoreView):
             self.has_warned = True
             logger.warning(
                 "%s adds or removes keys of %s during a loop, which Python's dict does not allow; "
-                "loop over a list() of it", self.transaction.command, self.title,
-            )  # fmt: skip
+                "loop over a list() of it",
+                self.transaction.command,
+                self.title,
+            )
 
     def has_due(self) -> bool:
         """Whether an item that a view lists may have expired."""

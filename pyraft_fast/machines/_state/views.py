@@ -172,8 +172,10 @@ class Spellings(View):
                 self._has_warned = True
                 logger.warning(
                     "%s has several keys that equal %.100s in this release, so a lookup finds only "
-                    "one of them, and a copy of the dict loses the others", table.title, name,
-                )  # fmt: skip
+                    "one of them, and a copy of the dict loses the others",
+                    table.title,
+                    name,
+                )
 
     def find(self, key: Any, name: str) -> str:
         """The name of the item whose key equals `key`, or `name` if there is none."""

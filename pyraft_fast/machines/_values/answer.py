@@ -111,9 +111,11 @@ class AnswerInRollout(Answer[R_co]):
         alike = {
             cls
             for cls in subclasses_of(Exception)
-            if cls.__qualname__ == kind.__qualname__ and "wire" not in vars(cls)
-            and cls.__module__.partition(".")[0] in self.packages and not isinstance(error, cls)
-        }  # fmt: skip
+            if cls.__qualname__ == kind.__qualname__
+            and "wire" not in vars(cls)
+            and cls.__module__.partition(".")[0] in self.packages
+            and not isinstance(error, cls)
+        }
         if alike and kind.__module__.partition(".")[0] in self.packages:
             with contextlib.suppress(TypeError):  # their layouts differ
                 object.__setattr__(

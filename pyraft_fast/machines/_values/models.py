@@ -22,8 +22,11 @@ STANDARD_TYPES: Final = {
     "FutureDatetime": datetime, "PastDate": date, "FutureDate": date, "EmailStr": str,
 }  # fmt: skip
 OUTPUT_KEYS: Final = (  # of a core schema
-    "serialization", "serialization_exclude", "serialization_exclude_if", "computed_fields",
-)  # fmt: skip
+    "serialization",
+    "serialization_exclude",
+    "serialization_exclude_if",
+    "computed_fields",
+)
 
 
 def is_validated(cls: Any) -> bool:

@@ -52,8 +52,10 @@ def warn_underived(cls: Any, error: Exception) -> None:
         _UNDERIVED.add(cls)
         logger.warning(
             "the post-init hook of %s raised %.200r for a stored value, which lacks the attributes "
-            "that it sets after that: set them first, or make them properties", cls.__name__, error,
-        )  # fmt: skip
+            "that it sets after that: set them first, or make them properties",
+            cls.__name__,
+            error,
+        )
 
 
 @cache
@@ -70,8 +72,9 @@ def warn_unconverted(cls: Any) -> None:
     if any(field.converter for field in getattr(cls, "__attrs_attrs__", ())):
         logger.warning(
             "a Redis client has sent a %s, for which the converters of attrs do not run: it must "
-            "send converted values", cls.__name__,
-        )  # fmt: skip
+            "send converted values",
+            cls.__name__,
+        )
 
 
 @cache
@@ -80,24 +83,29 @@ def warn_lacking(name: str) -> None:
     logger.warning(
         "an answer lacks the field %r, which gets its default. If the node runs an older release "
         "than this caller, the stored value may differ, and saving the record would overwrite it: "
-        "upgrade the nodes first", name,
-    )  # fmt: skip
+        "upgrade the nodes first",
+        name,
+    )
 
 
 def warn_as_plain(place: Place, kind: str, declared: str) -> None:
     """Report a value that fits its type, and comes back as plain data that do not equal it."""
     place.warn_once(
         "a %s is stored or sent where %s is declared, and comes back as plain data, such as a "
-        "list, dict or string: declare its own type", kind, declared,
-    )  # fmt: skip
+        "list, dict or string: declare its own type",
+        kind,
+        declared,
+    )
 
 
 def warn_parsed(place: Place, kind: str, declared: str) -> None:
     """Report a value that pydantic turns into another one, such as a text for an `HttpUrl`."""
     place.warn_once(
         "a %s is stored where %s is declared, and comes back as pydantic parses it: validate it "
-        "first", kind, declared,
-    )  # fmt: skip
+        "first",
+        kind,
+        declared,
+    )
 
 
 def warn_used_up(place: Place, kind: str) -> None:
@@ -133,5 +141,6 @@ def warn_as_json(title: str) -> None:
     """Report a type that refuses many of its values."""
     logger.warning(
         "%s is stored and sent as pydantic's JSON, so values with secrets or excluded fields are "
-        "refused: declare a list or a dict", title,
-    )  # fmt: skip
+        "refused: declare a list or a dict",
+        title,
+    )

@@ -225,10 +225,13 @@ def _constants_of(cls: Any) -> tuple[str, ...]:
         return ()
     fields = {field.name for field in dataclasses.fields(cls)}
     return tuple(
-        name for name in dir(cls)
-        if name[0].islower() and name not in fields
-        and not callable(getattr(cls, name, cls)) and not hasattr(getattr(cls, name), "__get__")
-    )  # fmt: skip
+        name
+        for name in dir(cls)
+        if name[0].islower()
+        and name not in fields
+        and not callable(getattr(cls, name, cls))
+        and not hasattr(getattr(cls, name), "__get__")
+    )
 
 
 def _check_constants(names: tuple[str, ...], value: Any) -> None:

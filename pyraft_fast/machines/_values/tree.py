@@ -107,9 +107,12 @@ class TreeBuilder:
         return Checked(codec, check, legacy or check)
 
     def _annotated(
-        self, hint: Any, metadata: Iterable[Any], limits: Iterable[Any],
+        self,
+        hint: Any,
+        metadata: Iterable[Any],
+        limits: Iterable[Any],
         default: Any = msgspec.UNSET,
-    ) -> Codec:  # fmt: skip
+    ) -> Codec:
         """The metadata may also tell pydantic how to write a class that nobody knows."""
         if stored.among([*metadata])[1]:
             raise stored.misplaced()
@@ -207,9 +210,7 @@ class TreeBuilder:
     def _union(self, given: list[Any]) -> Codec:
         hints, hows = zip(*map(stored.split, given), strict=True)
         members = [*map(self.build, hints)]
-        names = {
-            member.bare: how.name for member, how in zip(members, hows, strict=True) if how
-        }  # fmt: skip
+        names = {member.bare: how.name for member, how in zip(members, hows, strict=True) if how}
         try:
             union = _merged([member.bare for member in members], names, self._place)
             tags = getattr(union, "tags", {})

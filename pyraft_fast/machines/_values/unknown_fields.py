@@ -222,8 +222,13 @@ class UnknownFields:
             logger.warning(
                 "%s has stored a new %s in %s. The field %r, which this release does not know, %s "
                 "(%d so far). To keep a record's own fields, change it in place",
-                command, notice.class_name, where, notice.field, notice.outcome, count,
-            )  # fmt: skip
+                command,
+                notice.class_name,
+                where,
+                notice.field,
+                notice.outcome,
+                count,
+            )
 
 
 def rewritten(form: ValueType, stored: bytes) -> bytes:

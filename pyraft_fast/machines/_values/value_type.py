@@ -67,9 +67,13 @@ class ValueType:
     """
 
     def __init__(
-        self, kind: Any, where: str, declared: Any = None, annotated: Any = None,
+        self,
+        kind: Any,
+        where: str,
+        declared: Any = None,
+        annotated: Any = None,
         is_argument: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         builder = tree.TreeBuilder(annotated is not None, is_argument, notices.Place(where))
         try:
             self.root = builder.build(kind if annotated is None else annotated)

@@ -57,9 +57,12 @@ class MigrationDriver:
     """Drives one machine. `drivers` gives those of all machines of the program."""
 
     def __init__(
-        self, lineage: Lineage, cluster: MigrationHost, executor: Executor,
+        self,
+        lineage: Lineage,
+        cluster: MigrationHost,
+        executor: Executor,
         drivers: Callable[[], Iterable[MigrationDriver]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._lineage = lineage
         self._executor = executor
         self._cluster = cluster

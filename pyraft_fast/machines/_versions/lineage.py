@@ -66,9 +66,12 @@ class Lineage:
     """All versions of one machine on one node."""
 
     def __init__(
-        self, transaction: MachineTransaction, machines: list[Machine],
-        awaited_by: Callable[[Lineage], str], old_logs: OldLogs,
-    ) -> None:  # fmt: skip
+        self,
+        transaction: MachineTransaction,
+        machines: list[Machine],
+        awaited_by: Callable[[Lineage], str],
+        old_logs: OldLogs,
+    ) -> None:
         self.transaction = transaction
         self.old_logs = old_logs
         self.releases = {release.version: release for release in map(Release, machines)}
@@ -292,10 +295,11 @@ class Lineage:
         return [
             name
             for name, stored in release.shape.defaults.items()
-            if name not in fields.data and packb(stored) != packb(fields.defaults[name])
+            if name not in fields.data
+            and packb(stored) != packb(fields.defaults[name])
             and not fields.forms[name].has_generated
             and fields.forms[name].fetch(stored) != fields.forms[name].fetch(fields.defaults[name])
-        ]  # fmt: skip
+        ]
 
     def stop_views(self) -> None:
         """The contents of the tables are being replaced."""
@@ -368,8 +372,11 @@ class Lineage:
         self.conflict = self._unknown(version) if version and release is None else ""
         if release is None:
             return
-        problems = [f"{name} is still being converted" for name in entry.converting
-                 if not (entry.is_computed or name in release.shape.steps)]  # fmt: skip
+        problems = [
+            f"{name} is still being converted"
+            for name in entry.converting
+            if not (entry.is_computed or name in release.shape.steps)
+        ]
         if not self.is_former(release):
             problems += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():

@@ -219,8 +219,11 @@ class Migration:
             if name in self.converting:
                 taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
             names = labels(step.old.codec, "[]" if name in self.converting else "")
-            names |= {path: label for path, label in self.release.labels.get(name, {}).items()
-                      if path.startswith(".keys()") and name in self.converting}  # fmt: skip
+            names |= {
+                path: label
+                for path, label in self.release.labels.get(name, {}).items()
+                if path.startswith(".keys()") and name in self.converting
+            }
             problems = losses(step.source, self._schema[step.source], taken)
             for path in sorted(self._stored.removed.keys() - record_fields(step.source, taken)):
                 inner = path.removeprefix(step.source)

@@ -66,9 +66,11 @@ class Registry(MachineVersions):
     def _driver(self, lineage: Lineage) -> MigrationDriver:
         if lineage.name not in self._drivers:
             self._drivers[lineage.name] = MigrationDriver(
-                lineage, self.cluster, self.executor,
+                lineage,
+                self.cluster,
+                self.executor,
                 lambda: map(self._driver, self.lineages.values()),
-            )  # fmt: skip
+            )
         return self._drivers[lineage.name]
 
     def examine(self) -> NodeOffers:
@@ -382,14 +384,15 @@ class Registry(MachineVersions):
                 "version": version,
                 "possible": max([version, *(at for at, _ in shared)]),
                 "items": sum(
-                    len(store.data) for store in catalog.stores_of(databases, name)
+                    len(store.data)
+                    for store in catalog.stores_of(databases, name)
                     if store.number != name
                 ),
                 "nodes": usable,
                 "migration": self._doing(name, entry),
                 "problem": entry.problem or conflict,
                 "backup": entry.backup,
-            }  # fmt: skip
+            }
         return {**self.cluster.overview(), "machines": machines}
 
 

@@ -298,13 +298,17 @@ class Release:
         """For each write, the types that a node must know to lose no part of a value."""
         return {
             name: [
-                self.schema, self.labels, method.since, method.least, describe(method.answer.codec),
+                self.schema,
+                self.labels,
+                method.since,
+                method.least,
+                describe(method.answer.codec),
                 [describe(form.codec) for form in method.forms],
                 *filter(None, [form.traits.stated for form in (*method.forms, method.answer)]),
                 *_confusable(method),
             ]
             for name, method in self.methods.items()
-        }  # fmt: skip
+        }
 
 
 def _confusable(method: Method) -> list[str]:

@@ -117,8 +117,10 @@ def places_in(
         case MapCodec():
             inner = [(".keys()", codec.key), ("[]", codec.item)]
         case Choice():
-            tags = {member: "".join(f"({tag})" for tag in codec.tags[member].values())
-                    for member in codec.tags}  # fmt: skip
+            tags = {
+                member: "".join(f"({tag})" for tag in codec.tags[member].values())
+                for member in codec.tags
+            }
             inner = [(tags.get(member, ""), member) for member in codec.members]
         case RecordCodec() if codec not in outer:
             inner = [(f".{field.stored_name}", child) for field, child in codec.fields]

@@ -123,9 +123,13 @@ class MigrationSteps:
     # Converting in place; see `conversion`
 
     def switched(
-        self, data: bytes, renames: list[list[str]], is_all: bool, values: dict[str, Any] | None,
+        self,
+        data: bytes,
+        renames: list[list[str]],
+        is_all: bool,
+        values: dict[str, Any] | None,
         store_changes: Callable[[], None],
-    ) -> CatalogEntry:  # fmt: skip
+    ) -> CatalogEntry:
         """Put the new version in charge. With `is_all`, move its values right away.
 
         The stage adds the last two arguments: the converted values that were not sent before, or

@@ -36,8 +36,9 @@ def test_keys_of_other_groups_are_redirected(two):
     assert two.ask(0, "CLUSTER", "MYID") != two.ask(1, "CLUSTER", "MYID")
     assert sorted(two.ask(0, "CLUSTER", "GETKEYSINSLOT", slot_of("b"), 9)) == ["{b}1", "{b}2"]
     assert [shard["nodes"][0]["port"] for shard in two.ask(1, "CLUSTER", "SHARDS")] == [
-        two[0].port, two[1].port,
-    ]  # fmt: skip
+        two[0].port,
+        two[1].port,
+    ]
 
 
 @pytest.mark.parametrize(

@@ -110,9 +110,10 @@ def test_missed_changes_and_a_closed_session_notify_as_in_zookeeper(ports: list[
             writer.exchange(*map(zk.create, paths))
             seen = writer.call(zk.exists("/w")).zxid
             writer.exchange(
-                zk.put("/w/changed", b"1"), zk.delete("/w/gone"),
+                zk.put("/w/changed", b"1"),
+                zk.delete("/w/gone"),
                 zk.create("/w/new", flags=zk.EPHEMERAL),
-            )  # fmt: skip
+            )
             restore = zk.set_watches(seen, paths, ["/w/new", "/w/no"], paths, ["/w"], ["/w/new"])
             replies = watcher.exchange(restore)
             writer.exchange(zk.put("/w/same", b""), zk.CLOSE)
@@ -230,10 +231,11 @@ def test_an_import_keeps_stats_acls_and_sequence_numbers(tmp_path: Path) -> None
 
     login = {"auth_data": [("digest", "ann:secret")]}
     with (
-        real_zookeeper(tmp_path, 1) as real, ensemble(tmp_path / "new", 1) as new,
+        real_zookeeper(tmp_path, 1) as real,
+        ensemble(tmp_path / "new", 1) as new,
         kazoo(source := f"127.0.0.1:{min(real)}", **login) as old,
         kazoo(new.hosts(), **login) as ours,
-    ):  # fmt: skip
+    ):
         paths = ["/", old.create("/jobs", None), old.create("/large", bytes(1_000_000))]
         paths += [old.create("/jobs/é-", b"\xff", sequence=True) for _ in range(300)]
         paths += [old.create("/own", acl=[make_digest_acl("ann", "secret", all=True)])]

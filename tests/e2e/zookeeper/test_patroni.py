@@ -61,8 +61,12 @@ class Patroni:
         with self._output.open("wb") as output:
             self._process = subprocess.Popen(
                 [interpreter(env), "-m", "patroni", "patroni.yml"],
-                cwd=folder, env=env, user=USER, stdout=output, stderr=output,
-            )  # fmt: skip
+                cwd=folder,
+                env=env,
+                user=USER,
+                stdout=output,
+                stderr=output,
+            )
 
     def status(self) -> dict[str, Any]:
         with urllib.request.urlopen(f"http://127.0.0.1:{self._api}/patroni", timeout=10) as page:

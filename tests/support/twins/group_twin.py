@@ -65,9 +65,7 @@ def seal_group(
     payload = _pack_to_length(values, STATE_BYTES_MAX - HEADER.size if long else 0)
     length = HEADER.size + len(payload)
     count = len(records)
-    state = seal(
-        KIND_STATE, commit, term, length, incarnation, sequence, offset, count, payload
-    )  # fmt: skip
+    state = seal(KIND_STATE, commit, term, length, incarnation, sequence, offset, count, payload)
     return state + body
 
 

@@ -106,9 +106,18 @@ def decode(head: bytes, body: bytes) -> Message | None:
             return None
         newest = entry.term
     return Message(
-        kind, term, index, log_term, commit, flag != 0, hint, context, clock_ms, to_incarnation,
+        kind,
+        term,
+        index,
+        log_term,
+        commit,
+        flag != 0,
+        hint,
+        context,
+        clock_ms,
+        to_incarnation,
         tuple(entries),
-    )  # fmt: skip
+    )
 
 
 def entries_in(body: bytes) -> list[Entry] | None:

@@ -158,8 +158,10 @@ def test_a_client_needs_the_right_password(tmp_path: Path) -> None:
         for way in WAYS:
             made = Scene(node, proxy, way)
             right, wrong, none = (
-                made.client(password="right"), made.client(password="wrong"), made.client(),
-            )  # fmt: skip
+                made.client(password="right"),
+                made.client(password="wrong"),
+                made.client(),
+            )
             assert right.command("SET", "k", "v") == "OK"
             with pytest.raises(WrongPass):
                 wrong.command("SET", "k", "v")

@@ -168,8 +168,12 @@ def test_a_user_who_may_not_ask_for_the_others_has_those_that_were_given() -> No
 
 def test_the_most_precise_clock_sample_counts_until_another_contradicts_it() -> None:
     cluster = ClusterState(str(ONE))
-    looks = [(1000, 0.0, 3.0, 1000), (5000, 4.0, 4.1, 5000), (9000, 8.0, 9.0, 9000),
-             (90_000, 10.0, 12.0, 90_000)]  # fmt: skip
+    looks = [
+        (1000, 0.0, 3.0, 1000),
+        (5000, 4.0, 4.1, 5000),
+        (9000, 8.0, 9.0, 9000),
+        (90_000, 10.0, 12.0, 90_000),
+    ]
     for clock_ms, sent, received, wanted_ms in looks:
         cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK"], sent, received)
         assert cluster.clock.time_ms(sent) == wanted_ms + 1

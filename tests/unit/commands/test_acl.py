@@ -214,8 +214,9 @@ ONLY_HERE |= {"cluster|cancelslotmigrations", "cluster|getslotmigrations", "clus
 
 
 def test_every_subcommand_has_categories(their: Any) -> None:
-    with_others = {name.partition("|")[0] for name in answer(their, "acl", "cat", "slow")
-                   if "|" in name}  # fmt: skip
+    with_others = {
+        name.partition("|")[0] for name in answer(their, "acl", "cat", "slow") if "|" in name
+    }
     assert all(SPECS[name].subcommands for name in with_others & SPECS.keys())
 
 

@@ -103,11 +103,15 @@ def test_command_docs_has_the_shape_redis_cli_asserts_on(node: FakeNode) -> None
         check_arguments(spec.get("arguments", []))
     assert docs["mine"]["summary"] == "Does what I want."
     assert [argument["name"] for argument in docs["mine"]["arguments"]] == [
-        "argument1", "argument2", "argument"
-    ]  # fmt: skip
+        "argument1",
+        "argument2",
+        "argument",
+    ]
     assert docs["lpush"]["arguments"][1] == {
-        "name": "element", "type": "string", "flags": ["multiple"]
-    }  # fmt: skip
+        "name": "element",
+        "type": "string",
+        "flags": ["multiple"],
+    }
     limit = docs["zrange"]["arguments"][5]
     assert (limit["token"], limit["type"], limit["flags"]) == ("LIMIT", "block", ["optional"])
     assert list(node.run("command", "docs", "get", "nosuch")) == ["get"]
@@ -121,9 +125,12 @@ def test_a_programs_own_command_is_described_by_its_docstring(node: FakeNode) ->
         """Returns a string, and counts that."""
 
     node.worker.handler.update(
-        swap=[swap, "we", 2, 3], get=[get, "r", 1, 1], nop=[print, "a", 0, 0],
-        part=[partial(swap, None), "we", 1, 1], again=node.worker.get_handler("lpop"),
-    )  # fmt: skip
+        swap=[swap, "we", 2, 3],
+        get=[get, "r", 1, 1],
+        nop=[print, "a", 0, 0],
+        part=[partial(swap, None), "we", 1, 1],
+        again=node.worker.get_handler("lpop"),
+    )
     docs = node.run("command", "docs", "swap", "get", "nop", "part", "again")
     assert docs["swap"]["summary"] == "Lets two keys change places."
     names = [argument["name"] for argument in docs["swap"]["arguments"]]
@@ -219,8 +226,9 @@ def test_a_value_that_describes_the_node_may_be_set(node: FakeNode, words: str) 
 def test_older_names_of_redis_mean_the_same(node: FakeNode) -> None:
     assert run(node, "config set hash-max-ziplist-entries 77") is True
     assert run(node, "config get hash-max-*-entries") == {
-        "hash-max-listpack-entries": "77", "hash-max-ziplist-entries": "77",
-    }  # fmt: skip
+        "hash-max-listpack-entries": "77",
+        "hash-max-ziplist-entries": "77",
+    }
 
 
 def test_config_gets_and_sets_values(node: FakeNode) -> None:

@@ -178,9 +178,13 @@ def test_values_of_programs_are_dumped_as_redis_holds_them(
 ) -> None:
     theirs = asking(redis_client)
     ours.store.data.update(
-        string=5, list=RedisList(["a", 7, 1.5, b"\xff"]), set=RedisSet(["b", 3]),
-        hash={"f": 1, 2: "g"}, zset=SortedSet([("m", 1.5)]), numbers=RedisSet(["1"]),
-    )  # fmt: skip
+        string=5,
+        list=RedisList(["a", 7, 1.5, b"\xff"]),
+        set=RedisSet(["b", 3]),
+        hash={"f": 1, 2: "g"},
+        zset=SortedSet([("m", 1.5)]),
+        numbers=RedisSet(["1"]),
+    )
     for key in ours.store.data:
         assert theirs("restore", key, "0", text(ours.run("dump", key))) == b"OK"
     assert theirs("get", "string") == b"5"

@@ -172,8 +172,9 @@ def test_each_side_restores_what_the_other_dumps(ours: FakeNode, redis_client: A
     same(ours, redis_client, ["function", "flush"])
     same(ours, redis_client, ["function", "restore", theirs])
     assert {one.name: one.code for one in ours.store.libraries.known.values()} == {
-        "lib": TWO, "long": long,
-    }  # fmt: skip
+        "lib": TWO,
+        "long": long,
+    }
     redis_client.function_flush()
     redis_client.function_restore(ours.run("function", "dump"))
     assert redis_client.fcall("f", 0) == 1
@@ -189,8 +190,9 @@ def test_a_broken_payload_is_refused(ours: FakeNode, data: bytes) -> None:
     data += b"\x0a\x00"
     whole = text(data + crc64(data).to_bytes(8, "little"))
     assert shown(ours.ask("function", "restore", whole)) in (
-        "-ERR failed loading functions payload", "-ERR given type is not a function",
-    )  # fmt: skip
+        "-ERR failed loading functions payload",
+        "-ERR given type is not a function",
+    )
 
 
 def test_a_function_keeps_no_state_between_calls(ours: FakeNode) -> None:

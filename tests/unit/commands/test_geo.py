@@ -38,8 +38,11 @@ def test_stored_distances_do_not_depend_on_the_math_library(
         monkeypatch.setattr(math, name, refuse)
     assert node.run("georadius", "k", *circle, "STOREDIST", "out") == 2
     assert node.run("zrange", "out", "0", "-1", "WITHSCORES") == [
-        "Catania", 56.4412578701582, "Palermo", 190.44242984775784,
-    ]  # fmt: skip
+        "Catania",
+        56.4412578701582,
+        "Palermo",
+        190.44242984775784,
+    ]
     with pytest.raises(AssertionError):
         node.run("georadius", "k", *circle)
 

@@ -210,6 +210,9 @@ def test_an_unused_list_is_packed_or_becomes_a_long_list() -> None:
         pass
     kinds = {key: type(value) for key, value in dict.items(data)}
     assert kinds == {
-        "long": LongList, "short": Packed, "of long ones": LongList, "held": RedisList,
-    }  # fmt: skip
+        "long": LongList,
+        "short": Packed,
+        "of long ones": LongList,
+        "held": RedisList,
+    }
     assert data["long"] == list(map(str, range(5000))) == held

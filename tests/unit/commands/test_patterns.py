@@ -65,8 +65,12 @@ def test_patterns_find_what_they_find_in_lua(node: FakeNode, seed: int) -> None:
     words = [word for _ in range(2000) for word in dealt(rng)]
     lua = LuaRuntime(encoding="latin-1")
     theirs = lua.execute(SCRIPT.replace("ARGV", "(...)"), lua.table_from(words))
-    ours = node.run("eval", SCRIPT, "0", *(one.encode("latin-1").decode("utf-8", "surrogateescape")
-                                           for one in words))  # fmt: skip
+    ours = node.run(
+        "eval",
+        SCRIPT,
+        "0",
+        *(one.encode("latin-1").decode("utf-8", "surrogateescape") for one in words),
+    )
     for at, (mine, other) in enumerate(zip(ours, theirs.values(), strict=True)):
         plain = mine.encode("utf-8", "surrogateescape").decode("latin-1")
         assert plain == other.replace('[string "<python>"]', "user_script"), words[

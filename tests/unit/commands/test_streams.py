@@ -98,9 +98,15 @@ def groups(d: Streams) -> Command:
     last, read = d.pick("$", "0", d.known()), d.maybe(["ENTRIESREAD", d.count()])
     idle = d.pick("0", "0", "100000", "x")
     claim = d.maybe(
-        ["IDLE", d.pick("0", "5000")], ["TIME", "0"], ["RETRYCOUNT", d.count()], ["FORCE"],
-        ["FORCE"], ["JUSTID"], ["LASTID", d.known()], ["y"],
-    )  # fmt: skip
+        ["IDLE", d.pick("0", "5000")],
+        ["TIME", "0"],
+        ["RETRYCOUNT", d.count()],
+        ["FORCE"],
+        ["FORCE"],
+        ["JUSTID"],
+        ["LASTID", d.known()],
+        ["y"],
+    )
     return d.rng.choice(
         [
             lambda: ["xgroup", "create", k(), g(), last, *d.maybe(["MKSTREAM"]), *read],
@@ -270,9 +276,11 @@ def test_each_change_of_a_stream_gives_it_another_digest(node: FakeNode) -> None
         node.run("xadd", "s", "*", "f", "v")
     seen = {digest(node.data["s"])}
     changes = (
-        ["xadd", "s", "*", "f", "v"], ["xdel", "s", f"{START_MS}-500"],
-        ["xtrim", "s", "MAXLEN", "900"], ["xsetid", "s", f"{START_MS}-5000"],
-    )  # fmt: skip
+        ["xadd", "s", "*", "f", "v"],
+        ["xdel", "s", f"{START_MS}-500"],
+        ["xtrim", "s", "MAXLEN", "900"],
+        ["xsetid", "s", f"{START_MS}-5000"],
+    )
     for number, change in enumerate(changes, 2):
         node.run(*change)
         seen.add(digest(node.data["s"]))

@@ -170,9 +170,14 @@ def test_a_text_that_is_put_together_of_pieces_is_the_text() -> None:
 
 
 LEAVES = (
-    st.none() | st.booleans() | st.integers(-(2**65), 2**65) | st.floats() | st.binary(max_size=4)
-    | st.text("aé\u20ac\ud800\udcc3\udca9", max_size=4) | st.just(DAY)
-)  # fmt: skip
+    st.none()
+    | st.booleans()
+    | st.integers(-(2**65), 2**65)
+    | st.floats()
+    | st.binary(max_size=4)
+    | st.text("aé\u20ac\ud800\udcc3\udca9", max_size=4)
+    | st.just(DAY)
+)
 NAMES = LEAVES | st.tuples(LEAVES)
 VALUES = st.recursive(
     LEAVES,

@@ -48,9 +48,11 @@ class Bench:
             disk_space.TAIL_BYTES_MAX: 1000,
         }  # entries per byte limit
         self.disk = SimpleNamespace(
-            is_idle=lambda: False, listen=lambda: None, submit=self._submit,
+            is_idle=lambda: False,
+            listen=lambda: None,
+            submit=self._submit,
             compact=lambda keep_from: None,
-        )  # fmt: skip
+        )
         serving = SimpleNamespace(role=self._role, resend=self._resend)
         host = MagicMock()
         host.identity = Identity(7, "1", "host1:1", 1)

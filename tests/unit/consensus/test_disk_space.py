@@ -37,9 +37,13 @@ class World:
         wal.size_bytes, wal.last = log * MIB, self.last
         driver: Any = SimpleNamespace(
             snapshot=SimpleNamespace(path="newest", index=50) if newest else None,
-            drop_old_files=self._drop, want_snapshot=self._ask, is_published=True, wake=lambda: 0,
-            log=lambda level, text: self.lines.append(text), raft=self,
-        )  # fmt: skip
+            drop_old_files=self._drop,
+            want_snapshot=self._ask,
+            is_published=True,
+            wake=lambda: 0,
+            log=lambda level, text: self.lines.append(text),
+            raft=self,
+        )
         self.keeper = DiskSpace(driver, wal, FOLDER, "1", self)
 
     def _leave(self, space_bytes: int, index: int = 0) -> None:

@@ -110,8 +110,10 @@ def test_records_come_out_as_they_went_in() -> None:
     entries = read_entries(memoryview(b"".join(records)), 10)
     assert [entry.record for entry in entries] == records
     assert [(entry.index, entry.term, entry.time_ms) for entry in entries] == [
-        (5, 3, 1000), (6, 3, 1000), (7, 3, 1000),
-    ]  # fmt: skip
+        (5, 3, 1000),
+        (6, 3, 1000),
+        (7, 3, 1000),
+    ]
 
 
 @pytest.mark.parametrize("cut", [1, 63, 64, 70])

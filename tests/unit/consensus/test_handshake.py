@@ -52,9 +52,11 @@ def certificates(tmp_path: Path) -> Any:
     def settings(name: str) -> dict[str, Any]:
         cert, key = authority.sign(name)
         return {
-            "tls_cluster": True, "tls_cert_file": cert, "tls_key_file": key,
+            "tls_cluster": True,
+            "tls_cert_file": cert,
+            "tls_key_file": key,
             "tls_ca_cert_file": str(authority.file),
-        }  # fmt: skip
+        }
 
     return settings
 
@@ -260,9 +262,13 @@ def certified(nid: str, signer: Authority, purposes: list[str], **given: Any) ->
     """A node that trusts ca.crt, with a certificate from `signer`."""
     cert, key = signer.sign(nid, purposes=purposes)
     return with_auth(
-        nid, tls_cluster=True, tls_cert_file=cert, tls_key_file=key,
-        tls_ca_cert_file=signer.folder / "ca.crt", **given,
-    )  # fmt: skip
+        nid,
+        tls_cluster=True,
+        tls_cert_file=cert,
+        tls_key_file=key,
+        tls_ca_cert_file=signer.folder / "ca.crt",
+        **given,
+    )
 
 
 @pytest.mark.parametrize(("purposes", "secret"), [(SERVER_ONLY, None), (BOTH, SECRET)])

@@ -242,9 +242,7 @@ def test_a_disk_that_hangs_does_not_hold_up_the_end() -> None:
 
 
 def opened(folder: Path, segment_bytes: int = 1 << 16) -> Wal:
-    return Wal.open(
-        str(folder), "n1", cluster=1, incarnation=5, segment_bytes=segment_bytes
-    )[0]  # fmt: skip
+    return Wal.open(str(folder), "n1", cluster=1, incarnation=5, segment_bytes=segment_bytes)[0]
 
 
 def record(index: int, term: int, size: int) -> bytes:
@@ -373,9 +371,12 @@ def test_the_loop_writes_while_the_disk_is_quick(
         for index, (took_us, may_wait, size, who) in enumerate(steps, start=1):
             monkeypatch.setattr(TimedWalWriter, "took_us", took_us)
             job = job_of(
-                HardState(1, "n1", 0), [record(index, 1, size)], index,
-                partial(heard.append, index), may_wait,
-            )  # fmt: skip
+                HardState(1, "n1", 0),
+                [record(index, 1, size)],
+                index,
+                partial(heard.append, index),
+                may_wait,
+            )
             disk.submit(job)
             assert who in ("", TimedWalWriter.made[-1]), index
             assert (heard[-1:] == [index]) == (TimedWalWriter.made[-1] == "loop")

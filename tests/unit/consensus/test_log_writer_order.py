@@ -90,7 +90,7 @@ class Run:
         self.rng = rng
         self.wal = Wal.open(
             str(folder), "n1", cluster=1, incarnation=5, segment_bytes=SEGMENT_BYTES
-        )[0]  # fmt: skip
+        )[0]
         self.errors: list[BaseException] = []
         self.disk = LogWriter(
             self.wal,

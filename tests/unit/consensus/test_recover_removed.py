@@ -52,9 +52,17 @@ def test_a_newcomer_that_catches_up_does_not_tell_its_leader_to_leave(tmp_path: 
     term, place = 0, 0
     for entry in recovered(str(tmp_path)):
         append = Message(
-            MessageKind.APPEND, NID, "4", 9, place, term, entry.index,
-            entries=[entry], incarnation=ME.incarnation, to_incarnation=44,
-        )  # fmt: skip
+            MessageKind.APPEND,
+            NID,
+            "4",
+            9,
+            place,
+            term,
+            entry.index,
+            entries=[entry],
+            incarnation=ME.incarnation,
+            to_incarnation=44,
+        )
         raft.step(append)
         assert [m.kind for m in raft.take().send_now if m.kind == MessageKind.REMOVED] == []
         place, term = entry.index, entry.term

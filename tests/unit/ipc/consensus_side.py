@@ -158,12 +158,31 @@ class Chief(Driver):
 
     def __init__(self, process: Process, log: Log, snapshot: SnapshotFile | None) -> None:
         quiet: Any = SimpleNamespace(
-            asked=idle, show=idle, turn=idle, submit=idle, is_gathering=False, want=idle, log=idle,
-            link_up=idle, link_down=idle, catching_up=dict, indexes=list, callers=dict,
-            snapshot_taken=idle, now=lambda: 0, serve=idle, arrived=idle, slept=0, listen=idle,
-            compact=idle, snapshots_kept=2, tail_bytes=0, tail_bytes_max=0,
-            prune=process.files.prune, begin_of_last=lambda _, index: self._tail(index),
-        )  # fmt: skip
+            asked=idle,
+            show=idle,
+            turn=idle,
+            submit=idle,
+            is_gathering=False,
+            want=idle,
+            log=idle,
+            link_up=idle,
+            link_down=idle,
+            catching_up=dict,
+            indexes=list,
+            callers=dict,
+            snapshot_taken=idle,
+            now=lambda: 0,
+            serve=idle,
+            arrived=idle,
+            slept=0,
+            listen=idle,
+            compact=idle,
+            snapshots_kept=2,
+            tail_bytes=0,
+            tail_bytes_max=0,
+            prune=process.files.prune,
+            begin_of_last=lambda _, index: self._tail(index),
+        )
         self.rng = process.rng
         rules: Any = Rules(log)
         links: Any = Links()

@@ -25,8 +25,10 @@ PER_TEST = max(SEEDS // 20, 1)
 def kept(monkeypatch: pytest.MonkeyPatch) -> None:
     """Restore the names that a run replaces."""
     for module, name in (
-        (turn, "SLICE_SECONDS"), (loader, "SLICE_SECONDS"), (turn, "TAKE_BYTES"),
-    ):  # fmt: skip
+        (turn, "SLICE_SECONDS"),
+        (loader, "SLICE_SECONDS"),
+        (turn, "TAKE_BYTES"),
+    ):
         monkeypatch.setattr(module, name, getattr(module, name))
 
 

@@ -190,8 +190,11 @@ def test_a_package_imported_from_a_copied_tree_is_the_childs_too(tmp_path: Path)
     )
     done = subprocess.run(
         [sys.executable, "-W", "error", str(program)],
-        cwd=elsewhere, stdout=subprocess.PIPE, check=True, text=True,
-    )  # fmt: skip
+        cwd=elsewhere,
+        stdout=subprocess.PIPE,
+        check=True,
+        text=True,
+    )
     check_imports(json.loads(done.stdout), tree / "pyraft_fast")
 
 
@@ -219,9 +222,13 @@ def flags_of(*flags: str) -> list[str]:
     )
     plain = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
     done = subprocess.run(
-        [sys.executable, *flags, "-c", code], env=plain, check=True, text=True,
-        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-    )  # fmt: skip
+        [sys.executable, *flags, "-c", code],
+        env=plain,
+        check=True,
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+    )
     return done.stdout.split()
 
 

@@ -39,9 +39,11 @@ class World:
 
     def _new_server(self) -> Server:
         return Server(
-            self.rng, self.cluster, self.files,
+            self.rng,
+            self.cluster,
+            self.files,
             lambda loop, events: ConsensusChild(SETTINGS, 0, 0, loop, events, self.system),
-        )  # fmt: skip
+        )
 
     def _start_child(self, *_: Any, **__: Any) -> Process:
         if self.starts:

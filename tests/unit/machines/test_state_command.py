@@ -46,8 +46,11 @@ def test_all_fields_are_shown_with_their_types(cluster: Cluster) -> None:
     assert fields["is_open"] == {"type": "bool", "value": True}
     assert fields["owner"] == {"type": "str"}
     assert fields["days"] == {
-        "type": "dict[date, str]", "count": 1, "items": [["2030-01-01", "new year"]], "next": 0,
-    }  # fmt: skip
+        "type": "dict[date, str]",
+        "count": 1,
+        "items": [["2030-01-01", "new year"]],
+        "next": 0,
+    }
     assert fields["grid"]["count"] == len(fields["grid"]["items"]) == 1
 
 

@@ -29,9 +29,14 @@ from tests.support.twins import digest_twin
 
 assert Store  # importing it registers the worker's types with the digest
 LEAVES = (
-    st.none() | st.booleans() | st.integers() | st.floats() | st.binary(max_size=40)
-    | st.text(st.characters(exclude_categories=())) | st.integers(-(2**70), 2**70)
-)  # fmt: skip
+    st.none()
+    | st.booleans()
+    | st.integers()
+    | st.floats()
+    | st.binary(max_size=40)
+    | st.text(st.characters(exclude_categories=()))
+    | st.integers(-(2**70), 2**70)
+)
 KEYS = st.text(max_size=4) | st.integers() | st.binary(max_size=4)
 VALUES = st.recursive(
     LEAVES,
@@ -166,11 +171,13 @@ def test_digests_do_not_depend_on_the_process() -> None:
     )
     printed = {
         subprocess.run(
-            [sys.executable, "-c", code], check=True, capture_output=True,
+            [sys.executable, "-c", code],
+            check=True,
+            capture_output=True,
             env={**os.environ, "PYTHONHASHSEED": seed},
         ).stdout
         for seed in ("1", "2", "random")
-    }  # fmt: skip
+    }
     assert len(printed) == 1
 
 

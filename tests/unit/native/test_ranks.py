@@ -365,8 +365,10 @@ def test_a_finalizer_in_the_middle_of_a_change_may_look_but_not_change(name: str
             self.me = self
 
         def __del__(self) -> None:
-            seen.append(ranks.pairs(0, 9999) == list(zip(ranks.members(0, 9999), *[
-                [score for score, _ in ranks]], strict=True)))  # fmt: skip
+            seen.append(
+                ranks.pairs(0, 9999)
+                == list(zip(ranks.members(0, 9999), *[[score for score, _ in ranks]], strict=True))
+            )
             for forbidden in (lambda: ranks.delete(0, 99), lambda: ranks.add("b", 1)):
                 with pytest.raises(RuntimeError, match="being changed"):
                     forbidden()

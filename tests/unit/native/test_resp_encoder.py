@@ -399,11 +399,16 @@ def test_encoding_leaks_no_references() -> None:
 
 
 SCALARS = (
-    st.none() | st.booleans() | st.integers() | st.floats() | st.text() | st.binary()
+    st.none()
+    | st.booleans()
+    | st.integers()
+    | st.floats()
+    | st.text()
+    | st.binary()
     | st.binary().map(lambda data: data.decode("utf-8", "surrogateescape"))
     | st.text(st.characters(codec="ascii")).map(Status)
     | st.text(st.characters(codec="utf-8")).map(Verbatim)
-)  # fmt: skip
+)
 VALUES = st.recursive(
     SCALARS, lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner), max_leaves=20
 )

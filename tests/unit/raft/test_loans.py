@@ -16,10 +16,15 @@ def ask(raft: Raft, borrower_id: int = ID) -> list[Message]:
     """Have node 3 ask for a loan, and return the loans that it is sent."""
     raft.step(
         message(
-            MessageKind.HEARTBEAT_REPLY, "3", raft.term, index=raft.log.last,
-            hint=raft.steady_ms, log_term=borrower_id, commit=900,
+            MessageKind.HEARTBEAT_REPLY,
+            "3",
+            raft.term,
+            index=raft.log.last,
+            hint=raft.steady_ms,
+            log_term=borrower_id,
+            commit=900,
         )
-    )  # fmt: skip
+    )
     return to(obey(raft).send_now, "3", MessageKind.LOAN)
 
 

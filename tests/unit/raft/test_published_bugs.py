@@ -216,9 +216,14 @@ def test_hashicorp_raft_524_a_removed_server_with_a_high_term_does_not_disturb(t
     _, leader, node = away_while("remove")
     before = leader.raft.term
     vote = message(
-        MessageKind.VOTE, "3", before + term, index=99, log_term=before,
-        incarnation=node.incarnation, to_incarnation=leader.incarnation,
-    )  # fmt: skip
+        MessageKind.VOTE,
+        "3",
+        before + term,
+        index=99,
+        log_term=before,
+        incarnation=node.incarnation,
+        to_incarnation=leader.incarnation,
+    )
     leader.raft.step(vote)
     leader.turn()
     assert (leader.raft.role, leader.raft.term) == (Role.LEADER, before)

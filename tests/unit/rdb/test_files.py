@@ -14,14 +14,28 @@ from tests.unit.rdb.files import entries, named
 
 def test_metadata_between_keys_is_read_or_skipped() -> None:
     body = (
-        b"\xfa\x09redis-ver\x057.2.4" + b"\xfa\x05ctime\xc2\x00\x00\x00\x01"
-        + b"\xf7\x81" + b"m" * 8 + b"\x02\x02\x05\x03abc\x00"  # of a module
-        + b"\xf5\x04code" + b"\xfe\x00\xfb\x03\x01" + b"\xf4\x01\x02\x03"
-        + b"\xfc" + (5000).to_bytes(8, "little") + b"\xf9\x07" + named("a")
-        + b"\xfd" + (9).to_bytes(4, "little") + b"\xf8\x05" + named("b")
-        + named("x", b"\x07\x81" + b"m" * 8 + b"\x02\x01\x00") + b"\xfe\x03" + named("c")
-        + b"\xff" + bytes(8)
-    )  # fmt: skip
+        b"\xfa\x09redis-ver\x057.2.4"
+        + b"\xfa\x05ctime\xc2\x00\x00\x00\x01"
+        + b"\xf7\x81"
+        + b"m" * 8
+        + b"\x02\x02\x05\x03abc\x00"  # of a module
+        + b"\xf5\x04code"
+        + b"\xfe\x00\xfb\x03\x01"
+        + b"\xf4\x01\x02\x03"
+        + b"\xfc"
+        + (5000).to_bytes(8, "little")
+        + b"\xf9\x07"
+        + named("a")
+        + b"\xfd"
+        + (9).to_bytes(4, "little")
+        + b"\xf8\x05"
+        + named("b")
+        + named("x", b"\x07\x81" + b"m" * 8 + b"\x02\x01\x00")
+        + b"\xfe\x03"
+        + named("c")
+        + b"\xff"
+        + bytes(8)
+    )
     value = ("string", "v")
     expected = [
         RdbLibrary("code"), Key(0, "a", 5000, value, ""), Key(0, "b", 9000, value, ""),

@@ -75,8 +75,9 @@ def test_old_forms_are_read() -> None:
     assert read(10, blob(zipped)) == (["a", "1", "b", "2.5"], "")
     assert read(14, b"\x02" + 2 * blob(zipped)) == (2 * ["a", "1", "b", "2.5"], "")
     assert read(3, b"\x04\x01a\x031.5\x01b\xff\x01c\xfe\x01d\x012") == (
-        ["a", 1.5, "b", float("-inf"), "c", float("inf"), "d", 2.0], "",
-    )  # fmt: skip
+        ["a", 1.5, "b", float("-inf"), "c", float("inf"), "d", 2.0],
+        "",
+    )
     spare = b"\x02\x03foo\x03\x01bar.\x01x\x00\x00\xff"
     assert zipmap(spare) == ["foo", "bar", "x", ""]
     long = b"\x01\x01f\xfe" + (300).to_bytes(4, "little") + b"\x00" + b"v" * 300 + b"\xff"

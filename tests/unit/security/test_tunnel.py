@@ -74,9 +74,13 @@ class World:
         def made() -> Tunnel:
             self.accepted += 1
             return Tunnel(
-                self.echo, self.context, buffer,
-                is_server=True, handshakes=self.handshakes, failed=self.failures.append,
-            )  # fmt: skip
+                self.echo,
+                self.context,
+                buffer,
+                is_server=True,
+                handshakes=self.handshakes,
+                failed=self.failures.append,
+            )
 
         self.server = await loop.create_server(made, "127.0.0.1", 0)
         self.port = self.server.sockets[0].getsockname()[1]

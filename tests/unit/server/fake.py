@@ -72,10 +72,17 @@ class FakeLog:
     ) -> None:
         self.records.append(
             _entry.seal(
-                kind or _entry.KIND_COMMANDS, len(self.records) + 1, self.term, self.time_ms,
-                INCARNATION if batch else 0, start, batch, count, payload,
+                kind or _entry.KIND_COMMANDS,
+                len(self.records) + 1,
+                self.term,
+                self.time_ms,
+                INCARNATION if batch else 0,
+                start,
+                batch,
+                count,
+                payload,
             )
-        )  # fmt: skip
+        )
 
     def append_commands(self, *commands: Sequence[Any]) -> None:
         """Append commands as if from another node, without a session."""
@@ -190,10 +197,17 @@ class FakeConsensus:
             self.pump()
             self.queue.append(
                 _entry.seal(
-                    _entry.KIND_READ, len(self.log.records), 0, self.log.time_ms,
-                    0, 0, context, 0, b"",
+                    _entry.KIND_READ,
+                    len(self.log.records),
+                    0,
+                    self.log.time_ms,
+                    0,
+                    0,
+                    context,
+                    0,
+                    b"",
                 )
-            )  # fmt: skip
+            )
             self.send_wakeup()
 
     def lease(self) -> tuple[int, int, int] | None:

@@ -61,9 +61,13 @@ class Scene:
         self.callbacks = Callbacks(self.node)
         self.progress_at = 0.0  # when one of the node's own batches was last applied
         self.service = NodeService(
-            self.node, self.node.engine.settings, self.callbacks, self.loop,
-            self._spawn, system,
-        )  # fmt: skip
+            self.node,
+            self.node.engine.settings,
+            self.callbacks,
+            self.loop,
+            self._spawn,
+            system,
+        )
         self.node.engine._service = self.service
         if rng.random() < 0.6:  # usually, expect these writes to change nothing
             for name in ("setnx", "lpop", "del"):

@@ -74,9 +74,16 @@ class LateLog(FakeLog):
         self.time_ms += self.rng.choice([0, 0, 50])
         for _ in range(2 if self.happens(0.2) else 1):
             record = _entry.seal(
-                _entry.KIND_COMMANDS, len(self.records) + 1, self.term, self.time_ms, OTHER,
-                1, self.others, count, payload,
-            )  # fmt: skip
+                _entry.KIND_COMMANDS,
+                len(self.records) + 1,
+                self.term,
+                self.time_ms,
+                OTHER,
+                1,
+                self.others,
+                count,
+                payload,
+            )
             self.records.append(record)
             self.model.take(record)
 

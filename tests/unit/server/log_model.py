@@ -75,10 +75,15 @@ class LogModel:
         copy = {key: list(v) if isinstance(v, list) else v for key, v in self.data.items()}
         self.states.append(
             State(
-                copy, dict(self.deadlines), dict(self.sessions), self.membership, head.term,
-                head.time_ms, self.place,
+                copy,
+                dict(self.deadlines),
+                dict(self.sessions),
+                self.membership,
+                head.term,
+                head.time_ms,
+                self.place,
             )
-        )  # fmt: skip
+        )
 
     def _is_next(self, head: Any) -> bool:
         if not head.incarnation:
@@ -148,9 +153,15 @@ class LogModel:
         """Write the snapshot that another node would have taken at `index`."""
         state = self.states[index]
         meta = Meta(
-            CLUSTER, index, state.term, state.time_ms, state.membership, state.sessions,
-            len(state.data), agreement=Agreement(LEVEL).encode(),
-        )  # fmt: skip
+            CLUSTER,
+            index,
+            state.term,
+            state.time_ms,
+            state.membership,
+            state.sessions,
+            len(state.data),
+            agreement=Agreement(LEVEL).encode(),
+        )
         plain = [
             (key, freeze(RedisList(v) if isinstance(v, list) else v), state.deadlines.get(key))
             for key, v in state.data.items()

@@ -159,7 +159,7 @@ VALUES = st.one_of(
     st.dictionaries(TEXTS, TEXTS, max_size=40),
     st.dictionaries(TEXTS, st.dictionaries(TEXTS, TEXTS).map(TreeNode), max_size=9).map(TreeNode),
     st.lists(st.tuples(st.integers(0, 9), TEXTS), max_size=20),
-)  # fmt: skip
+)
 
 
 @settings(deadline=None, max_examples=60)

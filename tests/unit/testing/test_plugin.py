@@ -40,9 +40,11 @@ def test_both(cluster):
 @pytest.fixture
 def installed(tmp_path: Path) -> Path:
     """Create the entry points from pyproject.toml, as `pip install` would."""
-    section = re.search(r"\[project.entry-points.pytest11\]\n(.*?)\n\n", text := (
-        ROOT / "pyproject.toml"
-    ).read_text(), re.DOTALL)  # fmt: skip
+    section = re.search(
+        r"\[project.entry-points.pytest11\]\n(.*?)\n\n",
+        text := (ROOT / "pyproject.toml").read_text(),
+        re.DOTALL,
+    )
     assert section is not None, text
     folder = tmp_path / "site" / "pyraft_fast_tried-1.dist-info"
     folder.mkdir(parents=True)

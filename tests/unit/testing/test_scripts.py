@@ -40,9 +40,14 @@ def run(folder: Path, script: str, module: str = "") -> str:
     (folder / "script.py").write_text(script)
     (folder / "module.py").write_text(module)
     done = subprocess.run(
-        [sys.executable, "script.py"], cwd=folder, env={**os.environ, "PYTHONPATH": str(ROOT)},
-        capture_output=True, text=True, timeout=120, check=False,
-    )  # fmt: skip
+        [sys.executable, "script.py"],
+        cwd=folder,
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
     assert (folder / "imports").read_text() == "xx", done.stderr
     return done.stderr
 

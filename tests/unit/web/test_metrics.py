@@ -128,9 +128,12 @@ def test_alerts_parse_and_use_what_is_exported() -> None:
     promtool = shutil.which("promtool")
     if promtool is not None:
         done = subprocess.run(
-            [promtool, "check", "config", "prometheus.yml"], cwd=EXAMPLES, capture_output=True,
-            text=True, timeout=60,
-        )  # fmt: skip
+            [promtool, "check", "config", "prometheus.yml"],
+            cwd=EXAMPLES,
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
         assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -87,9 +87,14 @@ class WholeHeapInterpreter(Interpreter):
         return bytes(self._state.save())
 
     def run(
-        self, sha: str, text: str, words: Words, key_count: int, journal: ReplyJournal,
+        self,
+        sha: str,
+        text: str,
+        words: Words,
+        key_count: int,
+        journal: ReplyJournal,
         function: str | None = None,
-    ) -> object:  # fmt: skip
+    ) -> object:
         """See `Interpreter`. A library is loaded for each call."""
         keys = [str(word) for word in words[3 : 3 + key_count]]
         arguments = [str(word) for word in words[3 + key_count :]]

@@ -130,12 +130,12 @@ def test_a_reader_gets_the_state_and_then_each_change(world: World) -> None:
     found = rest(changes, world)
     entry = first.position.entry
     assert [(c.field, c.key, c.value, c.is_gone) for c in found] == [
-        ("flags", "a", [3], False), ("by_number", 1, True, False), ("writes", None, 2, False),
+        ("flags", "a", [3], False),
+        ("by_number", 1, True, False),
+        ("writes", None, 2, False),
         ("flags", "a", None, True),
-    ]  # fmt: skip
-    assert [c.position[1:] for c in found] == [
-        (entry, 1), (entry, 2), (entry, 3), (entry + 2, 1)
-    ]  # fmt: skip
+    ]
+    assert [c.position[1:] for c in found] == [(entry, 1), (entry, 2), (entry, 3), (entry + 2, 1)]
 
 
 def test_the_expiry_of_an_item_is_a_change(world: World) -> None:
@@ -406,7 +406,9 @@ def test_a_reader_can_follow_one_dict(world: World) -> None:
     world("flags.remove", "a")
     found += [next(flags), asyncio.run(flags.__anext__())]
     assert [(one.items, one.gone, one.is_whole) for one in found] == [
-        ({"a": [1]}, (), True), ({"b": [2, 3]}, (), False), ({}, ("a",), False),
-    ]  # fmt: skip
+        ({"a": [1]}, (), True),
+        ({"b": [2, 3]}, (), False),
+        ({}, ("a",), False),
+    ]
     with pytest.raises(ConfigError, match="a dict of the machine: flags, by_number"):
         world.changes().of(lambda state: state.writes)

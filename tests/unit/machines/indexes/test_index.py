@@ -182,8 +182,10 @@ def test_a_unique_index_refuses_a_write_that_leaves_duplicates() -> None:
     run(lambda m: m.users.update(f=User(email="x")))
     assert run(lambda m: m.by_email.keys()) == ["f", "e"]
     assert run(lambda m: [m.by_email.get(one) for one in ("y", "z", None)]) == [
-        User(email="y"), None, None,
-    ]  # fmt: skip
+        User(email="y"),
+        None,
+        None,
+    ]
 
 
 def test_duplicates_from_before_a_unique_index_can_still_be_edited() -> None:

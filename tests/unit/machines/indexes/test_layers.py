@@ -90,9 +90,12 @@ class Depot(Machine):
         for name in self.INDEXES:  # only now, because it fetches every item again
             keys = getattr(self, name).keys()
             items = self.parts.items()
-            assert keys == [key for _, key in sorted(
-                (value, key) for key, part in items for value in fields_of(part, name)
-            )]  # fmt: skip
+            assert keys == [
+                key
+                for _, key in sorted(
+                    (value, key) for key, part in items for value in fields_of(part, name)
+                )
+            ]
         assert len(self.parts) == len([*self.parts])
         return [seen, [*self.parts], [*reversed(self.parts)], [*map(str, self.prices)]]
 

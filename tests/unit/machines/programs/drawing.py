@@ -25,10 +25,17 @@ class Drawing:
         self._indexes = self._draw_indexes()
         self._index = self._equal = 0  # the statement's index, and the length of its subscript
         keys = [value(rng, self._key, is_key=True) for _ in range(4)]
-        self._statements = statements.Statements(rng, self._item, self._row, {
-            "K": lambda: rng.choice(keys), "I": lambda: str(rng.choice([1, 2, 3, 4, 5, 10])),
-            "X": self._selection, "B": self._bound,
-        })  # fmt: skip
+        self._statements = statements.Statements(
+            rng,
+            self._item,
+            self._row,
+            {
+                "K": lambda: rng.choice(keys),
+                "I": lambda: str(rng.choice([1, 2, 3, 4, 5, 10])),
+                "X": self._selection,
+                "B": self._bound,
+            },
+        )
         can_rename = not self._key.has(*kinds.RECORDS)
         self._changes = kinds.Changes(
             can_rename and rng.random() < 0.5, rng.random() < 0.5, rng.random() < 0.3
@@ -170,10 +177,14 @@ class Drawing:
         changes = self._changes._replace(removes=False)
         text = kinds.declaration(replace(row, text="Changed"), changes).replace(kinds.NEW, "")
         can_default = not changes.requires and row.form not in kinds.KEYED
-        line, argument = self._rng.choice([
-            ("", ""), ("    renamed: int\n", "renamed=0"), ("    f4: list[str]\n", "f4=[]"),
-            *[("    instead: str = ''\n", "")] * can_default,
-        ])  # fmt: skip
+        line, argument = self._rng.choice(
+            [
+                ("", ""),
+                ("    renamed: int\n", "renamed=0"),
+                ("    f4: list[str]\n", "f4=[]"),
+                *[("    instead: str = ''\n", "")] * can_default,
+            ]
+        )
         names = ["f0", "f1", "f2", "f3", *["added"] * row.grows]
         get = "row[name]" if row.form in kinds.KEYED else "getattr(row, name)"
         return (

@@ -166,9 +166,15 @@ class Plain:
     def __init__(self, machine: type) -> None:
         self._indexes = {name: one for name, one in vars(machine).items() if isinstance(one, Index)}
         self._state = SimpleNamespace(
-            a={}, b={}, all={}, n=Counter(), lists=defaultdict(list), rows=PlainTable(), log=[],
+            a={},
+            b={},
+            all={},
+            n=Counter(),
+            lists=defaultdict(list),
+            rows=PlainTable(),
+            log=[],
             timers=PlainTimers(),
-        )  # fmt: skip
+        )
 
     def _with_indexes(self, m: Any) -> Any:
         vars(m).update((name, PlainIndex(m, one)) for name, one in self._indexes.items())

@@ -181,9 +181,13 @@ def by_loop(table: Any) -> Any:
 @pytest.mark.parametrize("read", [by_loop, lambda t: t.get("a"), lambda t: t.setdefault("a")])
 @pytest.mark.parametrize(
     ("kind", "value", "more", "left"),
-    [(int, 1, 1, 9), (date, date.min, timedelta(1), 9), (list[int], [1], [2], 9),
-     (str, "sent", " and paid", None)],
-)  # fmt: skip
+    [
+        (int, 1, 1, 9),
+        (date, date.min, timedelta(1), 9),
+        (list[int], [1], [2], 9),
+        (str, "sent", " and paid", None),
+    ],
+)
 def test_an_update_keeps_the_expiry_however_the_value_was_read(read, kind, value, more, left):
     def update(m: Any) -> None:
         old = read(m.t)

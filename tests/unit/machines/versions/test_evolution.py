@@ -289,9 +289,12 @@ APART = 'fee: Annotated[int, Stored(name="fee2")]'
 
 @pytest.mark.parametrize(
     "header",
-    ["@dataclass\nclass Charge", "@pydantic.dataclasses.dataclass\nclass Charge",
-     "class Charge(pydantic.BaseModel)"],
-)  # fmt: skip
+    [
+        "@dataclass\nclass Charge",
+        "@pydantic.dataclasses.dataclass\nclass Charge",
+        "class Charge(pydantic.BaseModel)",
+    ],
+)
 def test_a_field_that_is_stored_apart_takes_nothing_from_its_namesake(header: str) -> None:
     old, new = {"__name__": __name__}, {"__name__": __name__}
     source = FEES.replace("@dataclass\nclass Charge", header)
@@ -448,8 +451,9 @@ def test_after_keeps_its_delay_and_at_its_time_when_the_clock_is_set_back() -> N
     run.store.agree(run.store.agreement._replace(shift_ms=-7_200_000))
     calls = run.versions.earliest_timers(run.store.wall_ms, 10)
     assert [(key, due_ms - run.store.wall_ms) for _, key, due_ms, *_ in calls] == [
-        ("a", 5000), ("b", 7_200_000),
-    ]  # fmt: skip
+        ("a", 5000),
+        ("b", 7_200_000),
+    ]
 
 
 class Accounts(Machine):

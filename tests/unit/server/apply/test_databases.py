@@ -229,13 +229,17 @@ def test_the_leader_decides_the_number_of_databases(tmp_path: Path) -> None:
         assert client.ask("SELECT 19") == "-ERR DB index is out of range"  # raises the level
         eventually(lambda: node.store.databases.count == 20)
         assert client.ask("SELECT 19", "SET k v", "MOVE k 20", "MOVE k 18") == [
-            "OK", "OK", "-ERR DB index is out of range", 1,
-        ]  # fmt: skip
+            "OK",
+            "OK",
+            "-ERR DB index is out of range",
+            1,
+        ]
         assert client.ask("CONFIG GET databases") == ["databases", "20"]
         log.snapshot_path = node.engine.checkpoint(None).get()
         log.snapshot_index = log.snapshots[-1][1]
         log.role = log.role._replace(role="follower")
     with running(tmp_path / "b", log, databases=1) as node, node.client() as client:
         assert client.ask("SELECT 18", "GET k", "SELECT 20")[1:] == [
-            "v", "-ERR DB index is out of range",
-        ]  # fmt: skip
+            "v",
+            "-ERR DB index is out of range",
+        ]

@@ -180,8 +180,9 @@ def test_info_reports_statistics_per_command(tmp_path: Path) -> None:
         assert get["usec_per_call"] > 0
         assert fields(stats["cmdstat_lpush"])["failed_calls"] == 1
         assert info(client, "errorstats") == {
-            "errorstat_ERR": "count=2", "errorstat_WRONGTYPE": "count=1",
-        }  # fmt: skip
+            "errorstat_ERR": "count=2",
+            "errorstat_WRONGTYPE": "count=1",
+        }
         shares = fields(info(client, "latencystats")["latency_percentiles_usec_get"])
         assert 0 < shares["p50"] <= shares["p99"] <= shares["p99.9"]
         stats = info(client, "stats")

@@ -184,8 +184,10 @@ def test_a_message_published_right_after_subscribe_is_delivered(tmp_path: Path) 
         node.log.answer_reads = True
         node.in_loop(lambda: node.consensus().events.resend())
         assert [ear.reply() for _ in range(3)] == [
-            ["subscribe", "a", 1], ["subscribe", "b", 2], ["message", "a", "soon"],
-        ]  # fmt: skip
+            ["subscribe", "a", 1],
+            ["subscribe", "b", 2],
+            ["message", "a", "soon"],
+        ]
         assert client.ask("PUBLISH b later") == 1
         assert ear.reply() == ["message", "b", "later"]
 

@@ -190,8 +190,10 @@ def test_a_transaction_of_reads_adds_no_entry_and_uses_the_level_of_its_connecti
         client.ask("SET k 1", "CLIENT CONSISTENCY local")
         entries, rounds = len(log.records), len(log.reads)
         assert client.ask("MULTI", "GET k", "PING", "LLEN k", "EXEC")[4] == [
-            "1", "PONG", "-WRONGTYPE Operation against a key holding the wrong kind of value",
-        ]  # fmt: skip
+            "1",
+            "PONG",
+            "-WRONGTYPE Operation against a key holding the wrong kind of value",
+        ]
         assert (len(log.records), len(log.reads)) == (entries, rounds)
         client.ask("CLIENT CONSISTENCY default")
         assert client.ask("MULTI", "GET k", "EXEC")[2] == ["1"]

@@ -138,8 +138,11 @@ def test_blocked_clients_and_subscribers_lose_revoked_permissions(node: FakeNode
 def test_transactions_are_checked_when_queued_and_at_exec(node: FakeNode) -> None:
     app, admin = user_of(node, "~app:* +@all"), client_of(node)
     assert app.ask("MULTI", "SET app:1 1", "SET x 1", "EXEC") == [
-        "OK", "QUEUED", KEY, "-EXECABORT Transaction discarded because of previous errors.",
-    ]  # fmt: skip
+        "OK",
+        "QUEUED",
+        KEY,
+        "-EXECABORT Transaction discarded because of previous errors.",
+    ]
     assert app.ask("MULTI", "SET app:1 1", "GET app:1", "INCR app:1") == [
         "OK",
         "QUEUED",
@@ -156,8 +159,11 @@ def test_transactions_are_checked_when_queued_and_at_exec(node: FakeNode) -> Non
     assert asked == ["-ERR GET option of SORT denied due to insufficient ACL permissions.", "2"]
     assert admin.ask("ACL SETUSER app -exec") == "OK"
     assert app.ask("MULTI", "GET app:1", "EXEC", "GET app:1") == [
-        "OK", "QUEUED", f"-EXECABORT Transaction discarded because of: {refused('exec')[1:]}", "2",
-    ]  # fmt: skip
+        "OK",
+        "QUEUED",
+        f"-EXECABORT Transaction discarded because of: {refused('exec')[1:]}",
+        "2",
+    ]
 
 
 @pytest.mark.parametrize("call", ["EVAL", "EVAL_RO"])
@@ -256,9 +262,11 @@ def test_acl_log_records_refusals(node: FakeNode) -> None:
     app.ask("HELLO 3 AUTH nobody wrong")
     shown = [dict(zip(one[::2], one[1::2], strict=True)) for one in admin.ask("ACL LOG")]
     assert [(one["reason"], one["object"], one["username"], one["count"]) for one in shown] == [
-        ("auth", "hello", "nobody", 1), ("auth", "auth", "app", 1),
-        ("command", "set", "app", 1), ("key", "x", "app", 3),
-    ]  # fmt: skip
+        ("auth", "hello", "nobody", 1),
+        ("auth", "auth", "app", 1),
+        ("command", "set", "app", 1),
+        ("key", "x", "app", 3),
+    ]
     assert " user=app " in shown[0]["client-info"]
     assert admin.ask("ACL LOG 1")[0][3] == "auth"
     assert admin.ask("ACL LOG RESET", "ACL LOG") == ["OK", []]
@@ -283,16 +291,22 @@ def test_the_users_of_the_manual_do_what_it_says(node: FakeNode) -> None:
         assert client_of(node, *known).ask(" ".join(words[words.index("acl") :])) == "OK"
     asked: dict[str, dict[str, Any]] = {
         "shop": {
-            "SET shop:1 a": "OK", "SET other 1": KEY, "FLUSHALL": refused("flushall", "shop"),
-            "PUBLISH shop:a 1": 0, "PUBLISH a 1": CHANNEL,
+            "SET shop:1 a": "OK",
+            "SET other 1": KEY,
+            "FLUSHALL": refused("flushall", "shop"),
+            "PUBLISH shop:a 1": 0,
+            "PUBLISH a 1": CHANNEL,
             "RAFT INFO": refused("raft|info", "shop"),
         },
         "dashboard": {
-            "GET shop:1": "a", "SET shop:1 b": refused("set", "dashboard"), "PING": "PONG",
-            "GETDEL shop:1": refused("getdel", "dashboard"), "KEYS *": refused("keys", "dashboard"),
+            "GET shop:1": "a",
+            "SET shop:1 b": refused("set", "dashboard"),
+            "PING": "PONG",
+            "GETDEL shop:1": refused("getdel", "dashboard"),
+            "KEYS *": refused("keys", "dashboard"),
         },
         "operator": {"GET shop:1": refused("get", "operator"), "ACL DELUSER nobody": 0},
-    }  # fmt: skip
+    }
     for name, lines_of in asked.items():
         client = client_of(node, f"AUTH {name} PASSWORD")
         assert {line: client.ask(line) for line in lines_of} == lines_of

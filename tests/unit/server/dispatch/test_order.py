@@ -243,8 +243,11 @@ def test_answers_of_one_batch_are_bounded(
         held: list[int] = []
         clients = service(node).front.clients
         node.worker.handler["look"] = [
-            lambda host, words: held.append(max(len(c.out) for c in clients.values())), "we", 0, 0,
-        ]  # fmt: skip
+            lambda host, words: held.append(max(len(c.out) for c in clients.values())),
+            "we",
+            0,
+            0,
+        ]
         client.send("LOOK", *["MUCH"] * 20, "LOOK")
         with pytest.raises((ConnectionError, AssertionError)):
             for _ in range(22):
@@ -283,8 +286,11 @@ def test_connection_commands_do_not_shadow_handlers_in_the_log(tmp_path: Path) -
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         node.worker.handler["select"] = [
-            lambda host, words: host.data.update(chosen=words[1]), "we", 1, 1,
-        ]  # fmt: skip
+            lambda host, words: host.data.update(chosen=words[1]),
+            "we",
+            1,
+            1,
+        ]
         assert client.ask("select 0", "ping") == ["OK", "PONG"]
         node.engine.submit(("select", "7")).get(5)
         assert node.data == {"chosen": "7"}

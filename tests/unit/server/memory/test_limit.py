@@ -72,8 +72,11 @@ def test_a_full_node_refuses_what_may_grow_and_nothing_else(node: FakeNode, usag
             node.engine.submit(["EVAL", "redis.call('set', KEYS[1], 1)", "1", "k"]).get()
         once = f"RAFT.ONCE s 1 {10**15}"
         assert client.ask(f"{once} SET k v", "SELECT 3", "SET k v", "SELECT 0") == [
-            OOM, "OK", OOM, "OK",
-        ]  # fmt: skip
+            OOM,
+            "OK",
+            OOM,
+            "OK",
+        ]
         assert client.ask("XGROUP CREATE s g $ MKSTREAM", "FUNCTION LIST") == [OOM, []]
         assert client.ask("SET", "EVAL x") != [OOM, OOM], "what is wrong with them comes first"
         assert client.ask("CONFIG SET maxmemory 1gb", "SET b 1") == ["OK", "OK"]
@@ -84,8 +87,9 @@ def test_a_full_node_refuses_transactions_that_may_grow(node: FakeNode, usage: U
         client.ask("SET a 1", "CONFIG SET maxmemory 5mb")
         assert client.ask("MULTI", "GET a", "DEL a", "EXEC")[-1] == ["1", 1]
         assert client.ask("MULTI", "SET a 1", "EXEC")[1:] == [
-            OOM, "-EXECABORT Transaction discarded because of previous errors.",
-        ]  # fmt: skip
+            OOM,
+            "-EXECABORT Transaction discarded because of previous errors.",
+        ]
         client.ask("CONFIG SET maxmemory 0", "MULTI", "SET a 2", "DEL b")
         with node.client() as other:
             other.ask("CONFIG SET maxmemory 5mb")

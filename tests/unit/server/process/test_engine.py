@@ -121,8 +121,10 @@ def test_checkpoint_writes_what_is_applied(tmp_path: Path) -> None:
         assert meta.cluster == 9
         assert meta.sessions == node.engine._service.shard.applier.sessions.copy()
         assert {item.key: item.deadline_ms for item in read_items(path)} == {
-            "k": log.time_ms + 100_000, "list": None, "s": None,
-        }  # fmt: skip
+            "k": log.time_ms + 100_000,
+            "list": None,
+            "s": None,
+        }
         eventually(lambda: log.snapshots == [(path, meta.index, 1)])
         copy = str(tmp_path / "copy.dat")
         client.ask("SET more 1")
@@ -304,9 +306,13 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
         def ask_all() -> None:
             call_later = service(node).loop.call_later
             with pytest.MonkeyPatch.context() as patch:
-                patch.setattr(serving.saving, "_loop", SimpleNamespace(
-                    call_later=lambda *args: timers.append(args) or call_later(*args)
-                ))  # fmt: skip
+                patch.setattr(
+                    serving.saving,
+                    "_loop",
+                    SimpleNamespace(
+                        call_later=lambda *args: timers.append(args) or call_later(*args)
+                    ),
+                )
                 for future in futures[:-1]:
                     serving.saving.want(future, None)
                 serving.saving.want(futures[-1], copy)

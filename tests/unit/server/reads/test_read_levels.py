@@ -142,8 +142,11 @@ def test_only_lease_reads_may_be_answered_by_a_lease(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         for level, asked in [
-            ("linearizable", [False]), ("lease", [True]), ("local", []), ("default", [False]),
-        ]:  # fmt: skip
+            ("linearizable", [False]),
+            ("lease", [True]),
+            ("local", []),
+            ("default", [False]),
+        ]:
             consistency(client, level)
             log.by_lease.clear()
             client.ask("GET k")

@@ -28,9 +28,12 @@ def test_group_1_moves_to_the_second_voter_if_that_is_among_the_best(
     agent: Any = Agent.__new__(Agent)
     agent._voters, agent._hand_over_at = [*"123"], 1.0
     agent.replica = SimpleNamespace(
-        leader="1", is_leading=True, members=lambda: members, transfer=moves.append,
+        leader="1",
+        is_leading=True,
+        members=lambda: members,
+        transfer=moves.append,
         loop=SimpleNamespace(time=lambda: 2.0),
         settings=SimpleNamespace(group_count=2, priority=priorities[0]),
-    )  # fmt: skip
+    )
     agent._spread_leaders(SimpleNamespace(number=1, token="t", unfinished=False), [])
     assert moves == ["2"] * is_moved

@@ -17,7 +17,8 @@ from tests.e2e.sharding.moves import moving as moving
 
 AHEAD_MS = 499_000  # the target's clock
 # A capital letter is a key of that type, @ a member, and # a small number.
-EDITED = """
+EDITED = (
+    """
 append T @|setrange T # @|setbit T # 1|bitfield T incrby u8 # #|pfadd P @
 hset H @ @|hmset H @ #|hsetnx H @ #|hdel H @|hincrby H @ #|hincrbyfloat H @ 0.1
 lpush L @ @|rpush L @ @|lpushx L @|rpushx L @|lpop L|rpop L 2|lset L # @|lrem L 1 @|ltrim L 1 -1
@@ -32,7 +33,10 @@ xreadgroup group g @ count 2 streams X X > >|xreadgroup group g @ streams X 0|xc
 xautoclaim X g @ 10 0 count 2|xgroup createconsumer X g @|xgroup setid X g 1-#
 pexpire H 9000|persist H|pexpire L 9000|hset L @ @|blpop {a}none 0
 eval return(redis.call('rpoplpush',KEYS[1],KEYS[2])) 2 L L|eval redis.call('spop',KEYS[1]) 1 S
-""".replace("\n", "|").strip("|").split("|")  # fmt: skip
+""".replace("\n", "|")
+    .strip("|")
+    .split("|")
+)
 COPIED = ["del H", "rename L L", "pexpire S 3", "sunionstore S S S", "copy Z Z replace", "move H 1"]
 
 
@@ -162,11 +166,15 @@ def test_a_field_outlives_its_deadline_while_the_extension_is_on_its_way(groups)
     assert "kept" not in target.store.data["{a}H0"]
 
 
-FIELDS = """
+FIELDS = (
+    """
 hsetex H px #1 fields 2 @ # @ #|hpexpire H #0# fields 2 @ @|hpersist H fields 1 @|hset H @ #
 hgetex H px 900 fields 1 @|hgetdel H fields 1 @|hincrby H @ 1|hdel H @|hsetnx H @ #
 hpexpireat H 4000000000000 fields 1 @|hpexpire H 5# GT fields 1 @|pexpire H 90000
-""".replace("\n", "|").strip("|").split("|")  # fmt: skip
+""".replace("\n", "|")
+    .strip("|")
+    .split("|")
+)
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -94,9 +94,10 @@ def test_only_the_target_ends_a_frozen_attempt(moving):
     source.log("finish", 1, target.log("settle", "g0", 1, ""), "", True)
     target.log("drop", target.state.stale_version, chunks.take_names(["a"]), True)
     for group, *late in (
-        (target, "import", attempt), (target, "put", "g0", 1, 1, source.changes(), True),
+        (target, "import", attempt),
+        (target, "put", "g0", 1, 1, source.changes(), True),
         (source, "freeze", 1),
-    ):  # fmt: skip
+    ):
         with pytest.raises(TryAgain):
             group.log(*late)
     assert (source.run("get a"), target.state.owned) == ("1", NONE)

@@ -83,9 +83,13 @@ def test_a_long_value_takes_many_steps_and_comes_back(
 
 @pytest.mark.parametrize(
     ("code", "value"),
-    [(codes.SORTED_SET, ["m", 1.0, "odd"] * 99), (codes.SORTED_SET, ["m", "x"] * 200),
-     (codes.SET, [["list"]] * 300), (99, ["x"] * 300)],
-)  # fmt: skip
+    [
+        (codes.SORTED_SET, ["m", 1.0, "odd"] * 99),
+        (codes.SORTED_SET, ["m", "x"] * 200),
+        (codes.SET, [["list"]] * 300),
+        (99, ["x"] * 300),
+    ],
+)
 def test_a_malformed_long_value_is_refused(tmp_path: Path, code: int, value: Any) -> None:
     path = str(tmp_path / "x.dat")
     snapshot.write_snapshot(path, META, [("k", code, value, None)])

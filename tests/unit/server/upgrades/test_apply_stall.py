@@ -23,9 +23,12 @@ class Scene:
         )
         state: Any = SimpleNamespace(fail=lambda text, _: self.said.append(text))
         self.stall = ApplyStall(
-            self.loop, state, self.versions, lambda: self.done.append("on"),
+            self.loop,
+            state,
+            self.versions,
+            lambda: self.done.append("on"),
             lambda error: self.done.append(error.index),
-        )  # fmt: skip
+        )
         self.stall.begin(lacking(50, "price", self.versions.foreign["price"]))
 
 
