@@ -1,7 +1,12 @@
 """A program's logging cannot stop a node."""
 
 import logging
+import os
 import re
+import threading
+import time
+
+import pytest
 
 from pyraft_fast import Machine, write
 from pyraft_fast._loggers import get_logger
@@ -40,3 +45,26 @@ def test_a_line_names_the_function_that_has_logged_it(caplog) -> None:
 def test_the_product_takes_no_other_loggers() -> None:
     takers = [path.name for path in PYTHON if re.search(r"getLogger\([^)]", path.read_text())]
     assert takers == ["_loggers.py"]
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_a_fork_waits_for_a_record_that_is_being_written() -> None:
+    has_begun = threading.Event()
+    has_ended = threading.Event()
+
+    class Slow(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            has_begun.set()
+            time.sleep(0.05)  # a slow disk
+            has_ended.set()
+
+    logger = get_logger("forked")
+    logger.handlers = [Slow()]
+    writer = threading.Thread(target=logger.error, args=["a line"])
+    writer.start()
+    assert has_begun.wait(10)
+    pid = os.fork()
+    if pid == 0:
+        os._exit(not has_ended.is_set())
+    writer.join()
+    assert os.waitpid(pid, 0)[1] == 0
