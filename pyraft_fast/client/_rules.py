@@ -25,6 +25,7 @@ from pyraft_fast._calling.sessions import ClusterClock, Sessions, farewells
 from pyraft_fast._commands.envelope import unwrap_answer
 from pyraft_fast._config.address import Address
 from pyraft_fast._limits import ARGC_MAX, COMMAND_BYTES_MAX
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast.client._addresses import read_members
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot, redirection
@@ -40,6 +41,8 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.read_level import parse_level
+
+logger = get_logger(__name__)
 
 CONNECT_SECONDS: Final = 2.0
 REFRESH_SECONDS: Final = 30.0  # between two greetings of a client that is in use
@@ -102,6 +105,7 @@ class ClusterState:
         self.context = named.context  # for TLS; None without
         self._given = named.members
         self.members = self._given
+        self._has_warned = False
         self.current = self._given[0]  # the member to send to
         self.failures = failures_with(errors)
         self.kinds: dict[str, CommandKind] = {}
@@ -192,7 +196,8 @@ class ClusterState:
         for words, reply in zip(self._greeting, replies, strict=True):
             if isinstance(reply, ReplyError):
                 if words == SLOTS and reply.code == NoPerm.code:
-                    continue  # this user may not list the members
+                    self._warn_of_one_member()
+                    continue
                 if words == DETAILS:
                     continue  # an earlier release, or a user without that permission
                 if words == ["RAFT.CLOCK"] and reply.code == "ERR":
@@ -211,6 +216,15 @@ class ClusterState:
             found = []  # these are ports without TLS
         # Keep the given addresses: the announced ones may only work inside the cluster's network.
         self.members = list(dict.fromkeys([*self._given, *found]))
+
+    def _warn_of_one_member(self) -> None:
+        if len(self._given) == 1 and not self._has_warned:
+            self._has_warned = True
+            logger.warning(
+                "this client's user may not list the members, so its calls fail while %s is down. "
+                "Give the user +cluster|slots, or give the client all addresses",
+                self._given[0],
+            )
 
     @staticmethod
     def _ports(members: Iterable[Address]) -> set[int]:

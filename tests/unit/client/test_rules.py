@@ -166,6 +166,13 @@ def test_a_user_who_may_not_ask_for_the_others_has_those_that_were_given() -> No
     assert cluster.members == [ONE, TWO]
 
 
+def test_such_a_user_with_one_address_is_warned_once(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = ClusterState(str(ONE))
+    for _ in range(2):
+        cluster.greeted([{}, "OK", 7, "OK", ReplyError("NOPERM no"), "OK", "OK"], 0.0, 0.0)
+    assert caplog.text.count("+cluster|slots") == 1
+
+
 def test_the_most_precise_clock_sample_counts_until_another_contradicts_it() -> None:
     cluster = ClusterState(str(ONE))
     looks = [
