@@ -165,6 +165,7 @@ def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
         for number, path, flags in ((0, os.devnull, os.O_RDONLY), (1, output, WRITING)):
             os.dup2(os.open(path, flags, 0o600), number)
         os.dup2(1, 2)
+        sys.stderr = sys.__stderr__ or sys.stderr  # our caller may have redirected it
         vars(node)["Engine"] = Player
         is_module = words[0] == "-m"
         name, *own = words[is_module:]
