@@ -98,6 +98,8 @@ class Lifecycle(DataView):
         self._stopped.set()
         self._this_run = _Run(importing.modules_being_imported())
         self._web: Web | None = None
+        if importing.postpone_start is not None:
+            importing.imported_nodes.append(self)
 
     @property
     def state(self) -> str:

@@ -136,6 +136,42 @@ def test_a_node_that_cannot_be_imported_runs_in_the_worker(
     assert server.owner() == server.process.pid
 
 
+FACTORY = """
+import fastapi
+{outside}
+def create(cents=7):
+    global with_tax
+    with_tax = lambda _: cents
+    {inside}
+    return fastapi.FastAPI(lifespan=node.lifespan)
+"""
+UVICORN_FACTORY = "-m uvicorn --factory state:create --port PORT"
+
+
+@pytest.mark.parametrize(
+    ("outside", "inside", "command", "is_dedicated"),
+    [
+        ("node = make()", "node.start()", GUNICORN.replace("app", "create()"), True),
+        (STARTS, "", GUNICORN.replace("app", "create()"), True),
+        ("node = make()", "node.start()", GUNICORN.replace("app", "create(7)"), False),
+        ("node = make()", "", UVICORN_FACTORY, True),
+        ("", "node = make()", UVICORN_FACTORY, True),
+    ],
+)
+def test_commands_see_what_the_factory_has_set_up(
+    serve: Serve, outside: str, inside: str, command: str, is_dedicated: bool
+) -> None:
+    server = serve(FACTORY.format(outside=outside, inside=inside), command=command)
+    server.start("--dedicated")
+    wait_for_output(server, "works through the node" if is_dedicated else "passes arguments")
+
+    def price() -> int:
+        with connect(server.node_port) as client:
+            return client.execute_command("shop.price")
+
+    assert eventually(price) == 7
+
+
 def test_the_worker_learns_why_the_node_cannot_start(serve: Serve) -> None:
     server = serve()
     with socket.create_server(("127.0.0.1", server.node_port)):

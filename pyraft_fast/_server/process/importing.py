@@ -14,6 +14,8 @@ MAIN_MODULES: Final = ("__main__", "__mp_main__")
 
 # Set while a dedicated process imports the program. It gets the node, and the real start.
 postpone_start: Callable[[Any, Callable[..., None]], None] | None = None
+# The nodes that such an import has made. A factory may keep its node to itself.
+imported_nodes: Final[list[Any]] = []
 
 
 def modules_being_imported() -> list[str]:

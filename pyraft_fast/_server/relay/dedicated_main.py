@@ -136,10 +136,9 @@ class DedicatedProcess:
         importing.postpone_start = self._postpone
         try:
             program.import_modules()
+            program.call_factory()
             if self._node is None:
-                loaded = program.load_node()  # a function may start the node itself
-                if self._node is None and hasattr(loaded, "start"):
-                    loaded.start()
+                self._request_start(program.load_node())
         except NotImportable:
             raise
         except BaseException as error:
@@ -147,22 +146,32 @@ class DedicatedProcess:
             raise NotImportable(f"{place.filename}:{place.lineno} raised {error!r}") from None
         finally:
             importing.postpone_start = None
+            importing.imported_nodes.clear()
             self._files.importing_thread = None
         node = self._node
         if node is None:
             request = self._request
-            raise NotImportable(
-                f"{program.node_name} is not node {request.nid} in {request.folder}"
-            )
+            name = program.node_name or program.factory
+            raise NotImportable(f"{name} does not give node {request.nid} in {request.folder}")
         if node.shutdown_flag:
             raise NotImportable("the import stops it")
         if not self._has_begun:
             program.check_node(node, node.engine.settings)
         return node
 
+    def _request_start(self, named: object) -> None:
+        """Call `start` as a lifespan would, unless the program has called it by now."""
+        nodes = [node for node in importing.imported_nodes if self._is_wanted(node)]
+        if self._node is None and nodes:
+            position = nodes.index(named) if named in nodes else -1
+            nodes[position].start()
+
+    def _is_wanted(self, node: SharingHost) -> bool:
+        return (node.engine.settings.folder, node.nid) == (self._request.folder, self._request.nid)
+
     def _postpone(self, node: SharingHost, start: Callable[..., None]) -> None:
         """Take the place of `start`. The engine asks `remote` whenever the node is used."""
-        if (node.engine.settings.folder, node.nid) == (self._request.folder, self._request.nid):
+        if self._is_wanted(node):
             self._node = node
         self._starts[node] = start
         node.engine.remote = partial(self._start_for_use, node)

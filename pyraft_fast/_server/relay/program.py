@@ -5,14 +5,18 @@ from __future__ import annotations
 import importlib
 import importlib.util
 import pkgutil
+import re
 import sys
 from collections.abc import Sequence
-from typing import NamedTuple
+from itertools import pairwise
+from typing import Final, NamedTuple
 
 from pyraft_fast._config.settings import SETTINGS, Settings
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process.importing import MAIN_MODULES
 from pyraft_fast._server.relay.code_stamp import module_globals
+
+APPLICATION: Final = re.compile(r"[^\W\d][\w.]*:[^\W\d][\w.]*(?P<call>\(.*\))?")
 
 
 class NotImportable(Exception):
@@ -25,6 +29,7 @@ class Program(NamedTuple):
     modules: list[str]  # those that make and start it, in the order in which to import them
     node_name: str  # MODULE:NAME, or "" if no module has it
     is_named: bool  # the user has given that name
+    factory: str  # see `factory_in`
     traits: dict[str, str]  # see `traits_of`
 
     def check_modules(self) -> None:
@@ -41,8 +46,17 @@ class Program(NamedTuple):
                 continue  # such as gunicorn's configuration file
             importlib.import_module(name)
 
+    def call_factory(self) -> None:
+        """Make the application as the server does, since that may load the program's settings."""
+        if self.factory.endswith(")"):
+            raise NotImportable(f"the server passes arguments to its factory, {self.factory}")
+        if self.factory:
+            pkgutil.resolve_name(self.factory)()
+
     def load_node(self) -> object:
-        """Fetch the object of that name, or call it if it is a function."""
+        """Fetch the object of that name, or call it if it is a function that has yet to run."""
+        if self.factory and self.node_name in ("", self.factory):
+            return None
         if not self.node_name:
             raise NotImportable("no module has it in a global variable")
         target = pkgutil.resolve_name(self.node_name)
@@ -68,12 +82,30 @@ def describe_program(node: Host, settings: Settings, modules: Sequence[str]) -> 
         if value is node and module not in MAIN_MODULES
     }
     first_holder = next((f"{module}:{name}" for module, name in holders.items()), "")
+    factory = factory_in(sys.argv)
+    if settings.dedicated_from and settings.dedicated_from != factory:
+        factory = ""
     return Program(
         modules=[*dict.fromkeys([*modules, *holders])],
         node_name=settings.dedicated_from or first_holder,
         is_named=bool(settings.dedicated_from),
+        factory=factory,
         traits=traits_of(node, settings),
     )
+
+
+def factory_in(argv: Sequence[str]) -> str:
+    """The application factory on a server's command line, with its arguments if it has any.
+
+    It is `shop:create` for gunicorn's `shop:create()`, and for uvicorn's `--factory shop:create`.
+    """
+    for previous, word in pairwise(argv):
+        match = APPLICATION.fullmatch(word)
+        is_called = match is not None and (match["call"] or "--factory" in argv)
+        # The values of these options of uvicorn look the same.
+        if is_called and previous not in ("--loop", "--http", "--ws", "--header"):
+            return word.removesuffix("()")
+    return ""
 
 
 def traits_of(node: Host, settings: Settings) -> dict[str, str]:
