@@ -95,6 +95,7 @@ def test_every_example_is_tested() -> None:
     tested = {
         "cas.py", "counter.py", "flags.py", "locks.py", "orders.py", "ping_monitor.py",
         "plain_node.py", "scheduler.py", "session_checker.py", "url_checker.py", "with_lock.py",
+        "limiter_and_queue.py",  # in test_node_call.py
     }  # fmt: skip
     assert {path.name for path in EXAMPLES.glob("*.py")} == tested
 
