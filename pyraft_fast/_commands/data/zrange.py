@@ -6,6 +6,7 @@ Every range is first converted to (start, stop) ranks, so the commands share the
 from __future__ import annotations
 
 import re
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from math import inf
 from typing import Any, Final
@@ -14,6 +15,7 @@ from pyraft_fast._commands.data.lists import clip
 from pyraft_fast._commands.data.zsets import Ranked, zset_or_view
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.types import Pairs
 from pyraft_fast._commands.words import (
@@ -86,20 +88,38 @@ def _lex_bound(word: object) -> _Bound:
     return _Bound(byte_text(text[1:]), text[0] == "(")
 
 
-def _score_places(value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
+def _score_places(store: Store, value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
     return (
         value.place_of_score(low.value, low.open),
         value.place_of_score(high.value, not high.open),
     )
 
 
-def _lex_places(value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
+def _lex_places(store: Store, value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
     def place(bound: _Bound, above: bool) -> int:
         if bound.value is None:
             return len(value) if bound.open else 0
+        if _has_several_scores(value) and store.allows(rules.SCORED_LEX_RANGES):
+            return _place_among_scores(value, bound.value, above)
         return value.place_of_key(bound.value, above)
 
     return place(low, low.open), place(high, not high.open)
+
+
+def _has_several_scores(value: Ranked) -> bool:
+    size = len(value)
+    return size > 1 and value.flat(0, 1)[1] != value.flat(size - 1, size)[1]
+
+
+def _place_among_scores(value: Ranked, key: str, above: bool) -> int:
+    """As in Redis, the result is meaningful only if the names are in the order of the scores."""
+
+    def name_at(rank: int) -> str:
+        return byte_text(value.members(rank, rank + 1)[0])
+
+    if above:
+        return bisect_right(range(len(value)), key, key=name_at)
+    return bisect_left(range(len(value)), key, key=name_at)
 
 
 def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _RangeOptions:
@@ -143,7 +163,7 @@ def _range(
     value = zset_or_view(context.store.peek(words[1]))
     if value is None or options.offset < 0:
         return []
-    start, stop = locate(value, *bounds)
+    start, stop = locate(context.store, value, *bounds)
     if start >= stop:
         return []
     if options.backwards:
@@ -236,7 +256,7 @@ def _count(context: Context, words: Words, by: str) -> int:
     value = zset_or_view(context.store.peek(words[1]))
     if value is None:
         return 0
-    start, stop = locate(value, *bounds)
+    start, stop = locate(context.store, value, *bounds)
     return int(max(0, stop - start))
 
 
@@ -284,7 +304,7 @@ def _remove_by(context: Context, words: Words, by: str) -> int:
     value = zset_or_view(context.store.edit(words[1]))
     if value is None:
         return 0
-    return _remove(context.store, words[1], value, *locate(value, *bounds))
+    return _remove(context.store, words[1], value, *locate(context.store, value, *bounds))
 
 
 @COMMANDS.write(

@@ -56,3 +56,5 @@ GROUPED_HANDLERS: Final = 8  # the agreement says where a handler's keys are, so
 PACKED_REPEATS: Final = 8  # RAFT.ONCE keeps a machine's answer for a Python caller as it was packed
 SCRIPT_BUDGETS: Final = 8  # a script's limits grow with the data that it finds; stops are recorded
 WHOLE_ZADD: Final = 8  # a ZADD that refuses its only member leaves no empty key
+SCORED_LEX_RANGES: Final = 8  # a lexical range is searched among the members of all scores
+PAGED_LONG_ELEMENTS: Final = 8  # a scan returns a few long elements in pages

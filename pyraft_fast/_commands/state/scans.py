@@ -16,13 +16,16 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.types import RedisSet, SortedSet
 from pyraft_fast._native._elements import EARLY_END, HashOrder
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
 
-SMALL: Final = 512  # collections up to this size are returned in one page
+# A collection within both of these limits is returned in one page.
+SMALL: Final = 512
+SMALL_CHARS: Final = 64 * 1024
 READ_KEYS: Final = 1 << 14  # indexed per step, which takes a few milliseconds
 KEPT_SECONDS: Final = 3600  # how long an unused index is kept; it takes about 10 bytes per element
 DEFAULT_COUNT: Final = 10
@@ -41,6 +44,27 @@ def elements_of(value: object) -> dict[Any, Any] | None:
     if isinstance(value, RedisSet):
         return value.places
     return value.scores if isinstance(value, SortedSet) else None
+
+
+def _is_long(source: dict[Any, Any]) -> bool:
+    chars = 0
+    for element, value in source.items():
+        if isinstance(element, str):
+            chars += len(element)
+        if isinstance(value, (str, bytes)):
+            chars += len(value)
+    return chars > SMALL_CHARS
+
+
+def _page_of_few(source: dict[Any, Any], cursor: int, count: int) -> tuple[int, Sequence[Any]]:
+    """A page from an index that is not kept, so that every node returns the same one."""
+    order = HashOrder()
+    page: tuple[int, Sequence[Any]] | None = None
+    while page is None:
+        if order.read(source, READ_KEYS):
+            page = order.page(source, cursor if cursor < HASHES else 0, count)
+    after, elements = page
+    return after, sorted(elements, key=str)  # those with equal hashes come in the dict's order
 
 
 class _CachedIndex:
@@ -75,9 +99,13 @@ class Scans:
     ) -> tuple[int, Sequence[Any]]:
         """Like `keys`, for the elements of one value. A small collection is returned whole."""
         source = elements_of(value)
-        if source is None or len(source) <= SMALL:
+        if source is None:
             return 0, list(value)
-        return self._step(key, source, cursor, count)
+        if len(source) > SMALL:
+            return self._step(key, source, cursor, count)
+        if _is_long(source) and self._store.allows(rules.PAGED_LONG_ELEMENTS):
+            return _page_of_few(source, cursor, count)
+        return 0, list(value)
 
     def second_passed(self) -> None:
         """Drop indexes that are unused or whose collection is gone."""

@@ -12,7 +12,7 @@ from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.store import Store
 from tests.support.samples import sample
 from tests.support.twins import released_scans
-from tests.unit.commands.fake_node import FakeNode, shown
+from tests.unit.commands.fake_node import FakeNode, at_level, shown
 
 CURSOR_MAX = 2**53  # integers up to here are exact in clients that use doubles
 
@@ -137,3 +137,14 @@ def test_scans_return_all_members_of_a_large_collection(node: FakeNode) -> None:
     assert sorted(walk(node, "hscan", "h")[::2]) == sorted(names)
     assert sorted(walk(node, "zscan", "z")[::2]) == sorted(names)
     assert len(node.run("sscan", "s", "0")[1]) < 50
+
+
+def test_a_few_long_elements_come_in_pages() -> None:
+    node = at_level(8)
+    fields = [f"task:{number}" for number in range(100)]
+    for field in fields:
+        node.run("hset", "long", field, "x" * 2000)
+        node.run("hset", "short", field, "x")
+    assert len(node.run("hscan", "short", "0", "count", "10")[1]) == 200
+    assert len(node.run("hscan", "long", "0", "count", "10")[1]) <= 40
+    assert sorted(walk(node, "hscan", "long")[::2]) == sorted(fields)
