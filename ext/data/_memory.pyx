@@ -1,14 +1,13 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
 """How much memory this process uses, and which keys were used recently.
 
-`Uses` keeps a number in each of a bounded set of slots, chosen by the key's hash. Two keys may
-share a slot, and then both look used when one was. That makes eviction slightly less accurate, but
-costs only 4 bytes per key.
+`Uses` is a set-associative table. A key's hash chooses a bucket of eight records, and tags the
+key's own. A full bucket drops its least valuable record, and that key then counts as never used.
 """
 
 from pyraft_fast._native._system import give_back_memory
 
-from cpython.dict cimport PyDict_Check, PyDict_Keys, PyDict_Size
+from cpython.dict cimport PyDict_Check, PyDict_Contains, PyDict_Keys, PyDict_Size
 from cpython.object cimport PyObject_Hash
 from cpython.ref cimport PyObject
 from cpython.unicode cimport PyUnicode_CheckExact
@@ -44,6 +43,7 @@ cdef enum:
     POOLS_SAMPLED = 2048  # enough for an estimate within about 1 %
     PLACES_FIRST = 1 << 12
     PLACES_MAX = 1 << 24
+    WAYS = 8  # records per bucket
     TRIES = 8  # attempts per key to find a position that is not a gap
     COUNT_FIRST = 5  # of a key that was used once, as in Redis
     COUNT_MAX = 255
@@ -95,13 +95,24 @@ cdef class Rng:
         return self.draw() % sides == 0
 
 
+ctypedef struct Record:
+    uint32_t tag  # 0 if the record is free
+    uint32_t value  # the time of the last use; with `counts`, the low byte is the count
+
+
+cdef uint32_t tag_of(object key, object database) except 0:
+    cdef uint32_t tag = <uint32_t> PyObject_Hash(key)
+    tag += <uint32_t> PyObject_Hash(database) * 0x9e3779b1U
+    return tag if tag else 1
+
+
 cdef class Uses:
     """When keys were last used or, with `counts`, roughly how often.
 
     `now` is an increasing, nonzero number. With `counts`, each increment decays all counts by one.
     """
 
-    cdef uint32_t* _places
+    cdef Record* _places
     cdef Py_ssize_t _size
     cdef Rng _rng
     cdef readonly bint counts
@@ -110,7 +121,7 @@ cdef class Uses:
 
     def __cinit__(self, bint counts, uint32_t now, uint64_t seed):
         self._size = PLACES_FIRST
-        self._places = <uint32_t*> calloc(self._size, sizeof(uint32_t))
+        self._places = <Record*> calloc(self._size, sizeof(Record))
         if self._places == NULL:
             raise MemoryError
         self._rng = Rng(seed)
@@ -122,53 +133,94 @@ cdef class Uses:
 
     @property
     def places(self):
-        """The number of slots."""
+        """The number of records."""
         return self._size
 
     def fit(self, Py_ssize_t keys):
-        """Grow to one slot per key, up to a limit, keeping the recorded uses."""
-        cdef Py_ssize_t size = self._size, at
-        cdef uint32_t* places
-        while size < keys and size < PLACES_MAX:
+        """Grow to five records for every four keys, up to a limit, keeping the recorded uses."""
+        cdef Py_ssize_t old_size = self._size, size = self._size, at
+        cdef Record* old = self._places
+        cdef Record* places
+        while size < keys + keys // 4 and size < PLACES_MAX:
             size *= 2
-        if size == self._size:
+        if size == old_size:
             return
-        places = <uint32_t*> calloc(size, sizeof(uint32_t))
+        places = <Record*> calloc(size, sizeof(Record))
         if places == NULL:
-            return  # carry on with fewer slots
-        for at in range(size):
-            places[at] = self._places[at & (self._size - 1)]
-        free(self._places)
+            return  # carry on with fewer records
         self._places = places
         self._size = size
+        for at in range(old_size):
+            if old[at].tag:
+                self._claim(old[at].tag).value = old[at].value
+        free(old)
 
-    cdef int touch(self, object key) except -1:
-        cdef Py_ssize_t at = PyObject_Hash(key) & (self._size - 1)
+    cdef Record* _bucket(self, uint32_t tag) noexcept:
+        return self._places + ((<uint64_t> tag * WAYS) & <uint64_t> (self._size - 1))
+
+    cdef Record* _find(self, uint32_t tag) noexcept:
+        cdef Record* bucket = self._bucket(tag)
+        cdef int way
+        for way in range(WAYS):
+            if bucket[way].tag == tag:
+                return bucket + way
+        return NULL
+
+    cdef Record* _claim(self, uint32_t tag) noexcept:
+        """Give a new key a free record, or else the least valuable one of its bucket."""
+        cdef Record* bucket = self._bucket(tag)
+        cdef Record* least = bucket
+        cdef int way
+        for way in range(WAYS):
+            if not bucket[way].tag:
+                least = bucket + way
+                break
+            if self._worth(bucket + way) < self._worth(least):
+                least = bucket + way
+        least.tag = tag
+        least.value = 0
+        return least
+
+    cdef void touch(self, uint32_t tag) noexcept:
+        cdef Record* record = self._find(tag)
         cdef uint32_t count
+        if record == NULL:
+            record = self._claim(tag)
         if not self.counts:
-            self._places[at] = self.now
-            return 0
-        count = self._count(self._places[at])
+            record.value = self.now
+            return
+        count = self._count(record.value)
         if count < COUNT_FIRST:
             count = COUNT_FIRST
         elif count < COUNT_MAX and self._rng.falls(1 + (count - COUNT_FIRST) * COUNT_FACTOR):
             count += 1
-        self._places[at] = self.now << 8 | count
-        return 0
+        record.value = self.now << 8 | count
+
+    cdef void drop(self, uint32_t tag) noexcept:
+        cdef Record* record = self._find(tag)
+        if record != NULL:
+            record.tag = 0
+
+    cdef uint32_t _worth(self, Record* record) noexcept:
+        return self._count(record.value) if self.counts else record.value
 
     cdef uint32_t _count(self, uint32_t place) noexcept:
-        """A slot's count, minus one for each increment of `now` since its last use."""
+        """A record's count, minus one for each increment of `now` since its last use."""
         cdef uint32_t count = place & COUNT_MAX, passed = (self.now & 0xffffff) - (place >> 8)
         return count - passed if passed < count else 0
 
-    def used(self, key, /):
+    def used(self, key, database=0, /):
         """Record a use of `key`."""
-        self.touch(key)
+        self.touch(tag_of(key, database))
 
-    def worth(self, key, /):
+    def forget(self, key, database=0, /):
+        """Drop the record of a key that is gone, so that a new key of that name starts afresh."""
+        self.drop(tag_of(key, database))
+
+    def worth(self, key, database=0, /):
         """A score that rises with recency or frequency of use; 0 if unknown."""
-        cdef uint32_t place = self._places[PyObject_Hash(key) & (self._size - 1)]
-        return self._count(place) if self.counts else place
+        cdef Record* record = self._find(tag_of(key, database))
+        return 0 if record == NULL else self._worth(record)
 
 
 cdef class UsageHandler:
@@ -189,13 +241,23 @@ cdef class UsageHandler:
         try:
             if self._keys_of is None:
                 if len(words) > 1:  # indexes are not checked here
-                    self._uses.touch(words[1])
+                    self._note(node.store, words[1])
             else:
                 for key in self._keys_of(words):
-                    self._uses.touch(key)
+                    self._note(node.store, key)
         except Exception:
             pass  # bookkeeping must never change a command's answer
         return value
+
+    cdef int _note(self, object store, object key) except -1:
+        """A miss is no use. Otherwise every page that a crawler asks for would look popular."""
+        cdef uint32_t tag = tag_of(key, store.number)
+        data = store.data
+        if PyDict_Check(data) and PyDict_Contains(data, key):
+            self._uses.touch(tag)
+        else:
+            self._uses.drop(tag)
+        return 0
 
 
 def sample(object data, Py_ssize_t count, Rng rng not None, /):

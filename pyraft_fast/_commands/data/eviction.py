@@ -8,6 +8,7 @@ were in one.
 
 from __future__ import annotations
 
+from itertools import repeat
 from random import Random
 from typing import Any, Final, NamedTuple
 
@@ -44,6 +45,7 @@ def do_evict(context: Context, words: Words) -> int:
     for key in words[2:]:
         if which == ALL or key in store.deadlines:
             count += store.delete(key)
+            store.changes.forget_uses(key, store.number)
     store.changes.evicted += count
     return count
 
@@ -107,4 +109,4 @@ class Policy(NamedTuple):
             return [store.left_ms(store.deadlines[key]) for key in keys]
         if self.how == "random" or uses is None:
             return [0] * len(keys)
-        return list(map(uses.worth, keys))
+        return list(map(uses.worth, keys, repeat(store.number)))

@@ -381,9 +381,9 @@ def do_object(context: Context, words: Words) -> Reply:
         return None
     changes = context.store.changes
     if name == "IDLETIME":
-        return changes.idle_seconds(words[2])
+        return changes.idle_seconds(words[2], context.store.number)
     if name == "FREQ":
-        count = changes.count_uses(words[2])
+        count = changes.count_uses(words[2], context.store.number)
         if count is not None:
             return count
         raise CommandError(

@@ -58,17 +58,24 @@ class KeyObservers:
         self.tracks_uses = uses is not None
         self.on_switch()
 
-    def count_uses(self, key: Key) -> int | None:
+    def forget_uses(self, key: Key, database: int | str) -> None:
+        """Drop the access statistics of a key that was evicted."""
+        if self._uses is not None:
+            self._uses.forget(key, database)
+
+    def count_uses(self, key: Key, database: int | str) -> int | None:
         """A key's access frequency on Redis' scale, or None without an LFU policy."""
         uses = self._uses
-        return uses.worth(key) if uses is not None and uses.counts else None
+        return uses.worth(key, database) if uses is not None and uses.counts else None
 
-    def idle_seconds(self, key: Key) -> int:
+    def idle_seconds(self, key: Key, database: int | str) -> int:
         """Seconds since a key was last used, or 0 without an LRU policy."""
         uses = self._uses
         if uses is None or uses.counts:
             return 0
-        return int((uses.now - max(uses.worth(key), uses.began)) / TICKS_PER_SECOND["lru"])
+        return int(
+            (uses.now - max(uses.worth(key, database), uses.began)) / TICKS_PER_SECOND["lru"]
+        )
 
     def with_uses(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap a command so that eviction learns of the keys that it uses."""

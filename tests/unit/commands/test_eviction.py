@@ -76,7 +76,7 @@ def test_a_small_database_keeps_its_better_keys(name: str, small: int) -> None:
     add_keys(pages, "page", KEYS, 8_000_000)
     main.begin(5_000_000)
     for key in sessions.data:
-        uses.used(key)
+        uses.used(key, small)
     evict(main, name, uses, KEYS // 8)
     assert len(sessions.data) == 100
     assert len(pages.data) < 0.55 * KEYS
@@ -153,18 +153,19 @@ def test_evict_removes_what_it_names(node: FakeNode) -> None:
         do_evict(node, ["raft.evict", "some", "c"])
 
 
-def test_uses_never_change_what_a_command_answers() -> None:
+def test_uses_never_change_what_a_command_answers(node) -> None:
+    node.run("set", "a", "1")
     uses = Uses(False, 9, 1)
 
     def answer(node: Any, words: Any) -> Any:
         return len(words)
 
-    assert UsageHandler(answer, uses, None)(None, ["get", "a"]) == 2
+    assert UsageHandler(answer, uses, None)(node, ["get", "a"]) == 2
     assert uses.worth("a") == 9
-    assert UsageHandler(answer, uses, None)(None, ["get", []]) == 2
+    assert UsageHandler(answer, uses, None)(node, ["get", []]) == 2
     for _ in range(1000):  # what lies behind the only word is no key
-        assert UsageHandler(lambda *_: 2, uses, None)(None, ["queue.waiting"]) == 2
-    assert UsageHandler(answer, uses, lambda words: words[9])(None, ["get"]) == 1
+        assert UsageHandler(lambda *_: 2, uses, None)(node, ["queue.waiting"]) == 2
+    assert UsageHandler(answer, uses, lambda words: words[9])(node, ["get"]) == 1
 
 
 @pytest.mark.skipif(sys.version_info >= (3, 15), reason="its arenas are not read; see limits.md")
@@ -200,3 +201,21 @@ def test_a_script_uses_the_keys_that_it_does_not_declare(node) -> None:
     uses.now = 9
     node.run("eval", "redis.call('get', 'read') redis.call('set', 'written', 1)", "0")
     assert uses.worth("read") == uses.worth("written") == 9 > uses.worth("unused")
+
+
+def test_a_new_key_starts_with_a_low_count_whatever_came_before(node) -> None:
+    uses = Uses(True, 1, 1)
+    node.store.changes.track_uses(uses)
+    get = UsageHandler(lambda *_: None, uses, None)
+    node.run("mset", "popular", "1", "page", "1")
+    for _ in range(100):
+        get(node, ["get", "popular"])
+        get(node, ["get", "page"])
+    node.run("raft.evict", "allkeys", "page")
+    assert uses.worth("page") == 0
+    for number in range(20_000):
+        get(node, ["get", "page"])
+        uses.used(f"rare{number}")
+    uses.used("page")
+    assert uses.worth("popular") > uses.worth("page") == 5
+    assert uses.worth("popular", 1) == 0, "that is another database's key"
