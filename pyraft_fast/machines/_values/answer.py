@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import warnings
 from collections.abc import Generator
 from functools import lru_cache
 from typing import Any, Final, TypeVar, cast
@@ -40,6 +41,17 @@ class Answer(AwaitableCall[R_co]):
             self.future.add_done_callback(_report)
         elif self.future.is_paused:  # `get` timed out, and nobody can ask again
             self.future.abandon()
+
+    def __bool__(self) -> bool:
+        """Always true, since programs may write `if pending:`."""
+        if not self._is_awaited:
+            warnings.warn(
+                f"a call to {_name(self.future)} is true whatever it answers; put `await` before "
+                "it, or compare it with None",
+                RuntimeWarning,
+                stacklevel=2,
+            )
+        return True
 
     def done(self) -> bool:
         """Whether the answer has arrived."""
