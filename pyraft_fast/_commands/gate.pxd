@@ -45,6 +45,7 @@ cdef class Gate:
     cdef public object closed
     cdef public bint loading
     cdef public bint is_full
+    cdef public bint is_making_room
     cdef public double paused_until
     cdef public bint pauses_all
 

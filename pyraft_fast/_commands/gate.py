@@ -34,6 +34,7 @@ from pyraft_fast.errors import (
 Verdict: TypeAlias = Any
 WAIT: Final = object()  # the verdict "ask again later"
 LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one, clients move on
+EVICTION_WAIT_SECONDS: Final = 4.0  # our clients take five seconds of silence for a dead node
 
 
 class Signature:
@@ -140,6 +141,7 @@ class Gate:
         self.closed: RaftException | None = None  # the node stops, or has left the cluster
         self.loading = False  # the data are incomplete
         self.is_full = False  # `maxmemory` is reached
+        self.is_making_room = False  # it is reached, but the leader is evicting keys
         self.paused_until = 0.0  # by CLIENT PAUSE
         self.pauses_all = False  # CLIENT PAUSE holds reads as well as writes
 
@@ -192,13 +194,24 @@ class Gate:
                     return self.wait(caller, still_loading(), caller.wait_seconds)
             if self.paused_until and self._is_paused(caller, command, words):
                 return WAIT
-        if self.is_full and not caller.is_resuming and _may_grow(command, words):
-            return out_of_memory()
+        if self.is_full and not caller.is_resuming:
+            verdict = self._check_memory(caller, command, words)
+            if verdict is not None:
+                return verdict
         if command.prepare is None or caller.is_queueing or caller.is_resuming:
             return None
         if command.prepare_if is None or command.prepare_if(words):
             return _prepare(command, words)
         return None
+
+    def _check_memory(self, caller: Caller, command: Signature, words: Words) -> Verdict:
+        """All writes wait for eviction, since only running a script shows whether it grows."""
+        if self.is_making_room and command.write:
+            if caller.is_queueing:  # its EXEC waits
+                return None
+            if self.wait(caller, out_of_memory(), EVICTION_WAIT_SECONDS) is WAIT:
+                return WAIT
+        return out_of_memory() if _may_grow(command, words) else None
 
     def _admit_wrapped(self, caller: Caller, wrapper: Any, words: Any) -> Verdict:
         """Judge RAFT.ONCE by the write inside it."""

@@ -11,6 +11,7 @@ import pytest
 from pyraft_fast._commands.data.eviction import Policy
 from pyraft_fast._commands.state.footprint import Footprint
 from tests.sim import Options
+from tests.sim.patches import ACTIVE
 from tests.sim.run import Simulation
 from tests.support.samples import IS_LONG
 
@@ -31,6 +32,13 @@ def write(simulation: Simulation, rng: Random) -> None:
         simulation.world.harness.after(0.005, write, simulation, rng)
 
 
+def used_bytes(_: Footprint) -> int:
+    """Close to the limit. For a tenth of each second, so far over it that writes wait."""
+    simulation = ACTIVE[-1]
+    now = simulation.world.now
+    return 10**8 if now % 1 > 0.9 and now < simulation.shape.fault_seconds else 980
+
+
 def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     """Memory is always short. Only expiring keys are evicted, and no client checks those."""
     chosen = []
@@ -43,7 +51,7 @@ def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.Monk
         return by_database
 
     monkeypatch.setattr(Policy, "choose", count)
-    monkeypatch.setattr(Footprint, "used_bytes", lambda self: 980)
+    monkeypatch.setattr(Footprint, "used_bytes", used_bytes)
     for seed in range(1, SEEDS + 1):
         simulation = Simulation(seed, Options(nodes=3, kinds=()))
         simulation.shape = replace(simulation.shape, memory_bytes=1000, eviction="volatile-random")

@@ -1,9 +1,10 @@
 """Enforces maxmemory, using the measurements of `_commands.state.footprint`.
 
 Near the limit the leader evicts keys (`evictor`) if the policy allows it, both for itself and for
-nodes that are fuller. Above the limit, commands that may need more memory are refused before they
-reach the log. A full leader makes all nodes refuse them. A full follower refuses only its own
-clients; it still has to apply the writes of other nodes, and logs a warning about that.
+nodes that are fuller. Above the limit, writes wait for that. If there is nothing to evict, those
+that may need more memory are refused before they reach the log. A full leader makes all nodes
+refuse them. A full follower refuses only its own clients; it still has to apply the writes of other
+nodes, and logs a warning about that.
 """
 
 from __future__ import annotations
@@ -37,6 +38,8 @@ BEHIND_MAX: Final = 0.05  # writes may exceed the limit by this share during evi
 BEHIND_BYTES_MAX: Final = 16 * MIB  # plus this much, since a small limit is exceeded quickly
 POSTPONED_MAX: Final = 10  # checks in a row that may wait for the memory of evicted clients
 HANDOVER_SECONDS_MAX: Final = 30.0  # for a node with room to take over from one that won when full
+# A node that stays full for longer is not just waiting for the leader's evictions.
+BURST_SECONDS_MAX: Final = 3.0
 WARN_AGAIN_SECONDS: Final = 600.0
 
 
@@ -78,6 +81,7 @@ class Memory:
         self._is_removing = False
         self._cost_seconds = 0.0  # of one measurement
         self._warned_at: dict[str, float] = {}
+        self._full_since = 0.0
         self._postponed = 0
         self.uses: Uses | None = None
         self.used_bytes = 0  # at the last measurement
@@ -141,16 +145,26 @@ class Memory:
         is_full = limit > 0 and self.used_bytes > limit + spare
         before = self.fill
         self.fill = MemoryStatus(is_full, round(1000 * share) if evicts else 0)
+        if is_full and not before.is_full:
+            self._full_since = self._loop.time()
+        is_burst = is_full and evicts and self._loop.time() < self._full_since + BURST_SECONDS_MAX
         if is_full != before.is_full or self.fill.is_over != before.is_over:
             self._versions.announce()
             self._owner.full_changed()
-        others = {} if self._leads else self._versions.peers.fills()
-        leader, _ = others.get(self._leader, (MemoryStatus(), 0.0))
+        leader = self._leaders_fill()
         gate, level = self._host.command_gate, self._host.store.level
         gate.is_full = is_full or leader.is_full
+        has_candidates = leader.permille > 0
+        gate.is_making_room = has_candidates if leader.is_full else is_burst
         self._proposer.is_out_of_memory = gate.is_full and level >= rules.SCRIPTS_WHEN_FULL
-        if is_full:
+        if is_full and not gate.is_making_room:
             self._warn(share)
+
+    def _leaders_fill(self) -> MemoryStatus:
+        if self._leads:
+            return self.fill
+        fill, _ = self._versions.peers.fills().get(self._leader, (MemoryStatus(), 0.0))
+        return fill
 
     def _warn(self, share: float) -> None:
         """Warn that this node is full, at most once every ten minutes."""

@@ -143,6 +143,23 @@ def test_keys_are_evicted_until_memory_is_free_and_hot_ones_stay(
         )
 
 
+@pytest.mark.parametrize(
+    ("lines", "answer"),
+    [
+        (["SET a 1"], "OK"),
+        (["MULTI", "DEL a", "INCR a", "EXEC"], [0, 1]),
+        (["EVAL return(redis.call(ARGV[1],KEYS[1])) 1 a incr"], 1),
+    ],
+)
+def test_a_write_waits_while_there_are_keys_to_evict(
+    node: FakeNode, lines: list[str], answer: object
+) -> None:
+    fill(node, 9000)
+    with node.client() as client:
+        lower = "CONFIG SET maxmemory 20mb maxmemory-policy allkeys-lru"
+        assert client.ask(lower, *lines)[-1] == answer
+
+
 def test_a_limit_below_what_is_used_removes_all_and_then_refuses(
     node: FakeNode, usage: Usage
 ) -> None:
