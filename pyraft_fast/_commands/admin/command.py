@@ -156,7 +156,8 @@ def _docs(node: AdminHost, words: Words) -> Map:
 
 
 def _list(node: AdminHost, words: Words) -> list[str]:
-    names = list(_commands(node))
+    specs = list(Catalogue(node.worker.table).all())
+    names = [spec.name for spec in specs]
     if len(words) == 2:
         return names
     if len(words) != 5 or option(words[2]) != "FILTERBY":
@@ -166,8 +167,7 @@ def _list(node: AdminHost, words: Words) -> list[str]:
         matches = glob(wanted.lower())
         return [name for name in names if matches(name)]
     if kind == "ACLCAT":
-        catalogue = Catalogue(node.worker.table)
-        return [spec.name for spec in catalogue.all() if wanted.lower() in spec.categories]
+        return [spec.name for spec in specs if wanted.lower() in spec.categories]
     if kind == "MODULE":
         return []
     raise CommandError("syntax error")

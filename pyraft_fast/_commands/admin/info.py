@@ -274,6 +274,7 @@ def _stats(node: AdminHost, info: NodeInfo) -> Fields:
         ("rejected_connections", info.get("connections_rejected", 0)),
         ("evicted_clients", info.get("evicted_clients", 0)),
         ("expired_keys", info.get("expired_keys", 0)),
+        ("tracking_total_keys", info.get("tracking_total_keys", 0)),
         ("evicted_keys", info.get("evicted_keys", 0)),
         *_hits(info),
         ("pubsub_channels", len(listeners[NAMED])),

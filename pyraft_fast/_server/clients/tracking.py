@@ -134,6 +134,10 @@ class TrackingTable(Origin):
         self._size = 0
         self._broadcast: dict[str, dict[TrackedClient, None]] = {}  # by prefix
 
+    def count_keys(self) -> int:
+        """The number of keys that clients may have cached."""
+        return len(self._readers)
+
     def begin(self, connection: Connection, modes: frozenset[str], redirect: int) -> TrackedClient:
         """Turn tracking on for a client, or change its options."""
         client = self.clients.get(connection)

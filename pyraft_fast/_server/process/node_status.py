@@ -83,6 +83,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "stage_times": {**shard.stage.times},
         "other_stats": (shard.rows.unknown, shard.proposer.refused),
         "timers": service.timers.counts,
+        "tracking_total_keys": service.host.store.changes.tracking.count_keys(),
         "tracking_clients": len(service.host.store.changes.tracking.clients),
     }
 
@@ -92,7 +93,7 @@ def _writes_refused(service: NodeService) -> str:
     gate, fill = service.front.gate, service.shard.memory.fill
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
-    if gate.is_full:
+    if gate.is_full and not gate.is_making_room:
         whose = "its" if fill.is_full else "the leader's"
         return f"{whose} memory has reached maxmemory; delete keys, or raise that limit"
     if gate.paused_until > gate.clock():

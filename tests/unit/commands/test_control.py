@@ -60,7 +60,10 @@ def test_a_follower_names_its_master() -> None:
 def test_command_has_the_shape_redis_cli_reads(node: FakeNode) -> None:
     node.worker.handler["mine"] = [lambda node, words: None, "we", 3, 3]
     table = node.run("command")
-    assert len(table) == node.run("command", "count") == len(node.run("command", "list"))
+    assert len(table) == node.run("command", "count")
+    names = node.run("command", "list")
+    assert "config|get" in names
+    assert len(table) == sum("|" not in name for name in names)
     for row in table:
         assert type(row[0]) is str
         assert type(row[1]) is int
