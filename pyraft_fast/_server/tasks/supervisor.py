@@ -161,7 +161,8 @@ class TaskSupervisor:
         term = self._node.term
         runs = [self._begin(task, token) for task in self._tasks] if self._leads(term) else []
         asked = self._keep(token, asked, term, runs)
-        are_done = all(run.has_ended for run in runs)
+        # A candidate has begun no tasks, and may win this very term.
+        are_done = bool(runs) and all(run.has_ended for run in runs)
         self._end(runs, asked + LOCK_SECONDS)
         self._give_back(token, asked + LOCK_SECONDS)
         while are_done and self._leads(term):  # they returned: do not rerun them in this term
