@@ -61,7 +61,6 @@ class Pending:
         "is_in_doubt",
         "is_ok",
         "is_over",
-        "is_probe",
         "key",
         "kind",
         "level",
@@ -85,7 +84,6 @@ class Pending:
         self.index = 0  # the node's applied index when the command ran
         self.once: tuple[str, ...] = ()  # the prefix of a write that is retried until answered
         self.is_hashed = False  # every node that it was sent to adds a hash to that prefix
-        self.is_probe = False  # the newest attempt only asks for the stored answer
         self.is_in_doubt = False  # the write has been retried
 
 
@@ -226,14 +224,17 @@ class Clients:
         if pending.argument is not None:
             words.append(pending.argument)
         future = Future(words)
-        future.add_done_callback(self.world.aloud(lambda done: self._answered(pending, done.value)))
+        # Two attempts can be under way at once, so each knows whether it only asks for the answer.
+        is_probe = pending.is_in_doubt and self.random.random() < 0.3
+        future.add_done_callback(
+            self.world.aloud(lambda done: self._answered(pending, done.value, is_probe))
+        )
         words = [*pending.once, *words]
         service = pending.machine.service
         pending.may_be_doubt = True
         if service.host.store.level < HASHED_REPEATS:
             pending.is_hashed = False
-        pending.is_probe = pending.is_in_doubt and self.random.random() < 0.3
-        if pending.is_probe:
+        if is_probe:
             words[3] = "0"
         if pending.kind in LOCKING and self.random.random() < 0.5:
             row = service.front.rows.find_at(0, pending.kind)
@@ -268,14 +269,14 @@ class Clients:
         leader = self.simulation.leader()
         return bool(leader and machine.raft and machine.raft.log.last + 1 < leader.raft.log.first)
 
-    def _answered(self, pending: Pending, value: Any) -> None:
+    def _answered(self, pending: Pending, value: Any, is_probe: bool) -> None:
         if pending.is_over:
             return
         if pending.once:
             value = self._carried(value)
             if pending.is_in_doubt and isinstance(value, (*SURELY_NOT, OutOfMemory)):
                 value = Uncertain("as before")
-            if pending.is_probe and isinstance(value, (TooLate, Forgotten)):
+            if is_probe and isinstance(value, (TooLate, Forgotten)):
                 value = Uncertain("no answer is stored yet")
                 pending.may_be_doubt = False
         if self.simulation.faults.get("unexpected exception") and is_surprised(value):
