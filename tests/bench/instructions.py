@@ -5,7 +5,6 @@
 DIR holds another build of the package to measure instead. Fifty clients send in lockstep while the
 node is suspended, so batches have the same size in every run, however busy the machine is.
 The flags go to the node: `. --group 0` includes the slot checks of a cluster with several groups.
-Such a cluster takes no handlers, so their rows are left out.
 """
 
 import hashlib
