@@ -281,7 +281,7 @@ class SimSnapshotWriter(SnapshotWriter):
             return
         try:
             write_temporary(self._path, meta, items, disk=self._process.machine.disk)
-        except RaftException as error:
+        except (RaftException, MemoryError) as error:  # either ends only the real child
             self._is_writing = False
             self._finish(str(error))
         else:
