@@ -10,6 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from pyraft_fast import cli
 from pyraft_fast._tools.console.members import PORT_STEP, free_port
@@ -42,7 +43,13 @@ raise SystemExit(raft.make_default_node(machines=[Orders]).run())
 def command(*words: object) -> tuple[int, str]:
     """Run a command in this process, and return its exit status and output."""
     out = io.StringIO()
-    with contextlib.redirect_stdout(out), contextlib.redirect_stderr(out):
+    # pytest claims the modules of its plugins, ours too, with a loader that `runpy` cannot use.
+    finders = [finder for finder in sys.meta_path if not hasattr(finder, "mark_rewrite")]
+    with (
+        mock.patch.object(sys, "meta_path", finders),
+        contextlib.redirect_stdout(out),
+        contextlib.redirect_stderr(out),
+    ):
         return cli.main([str(word) for word in words]), out.getvalue()
 
 
