@@ -24,6 +24,7 @@ OPERATIONS = ("create", "write", "sync", "rename", "unlink", "sync folder")
 READS = ("open", "read", "read", "size", "stat", "list", "free space")
 BEFORE, DURING, AFTER = "before", "during", "after"
 PHASES = (BEFORE, DURING, AFTER)
+STRAY_LINE = b"WARNING cannot export metrics\n"
 
 
 class File:
@@ -144,7 +145,7 @@ class FakeDisk:
             self.stray_lines -= 1
             file = self.files[path]
             offset = self.random.choice([0, self.random.randrange(len(file.live)), len(file.live)])
-            self._store(file, b"WARNING cannot export metrics\n", offset)
+            self._store(file, STRAY_LINE, offset)
             self._harden(file)
             self.count("damaged snapshot")
 

@@ -8,7 +8,9 @@ edit that no longer matches the source fails loudly, and the bug must then be re
 
 from __future__ import annotations
 
+import builtins
 import contextlib
+import dis
 import importlib
 import inspect
 import textwrap
@@ -79,6 +81,10 @@ def changed(name: str, edits: tuple[Edit, ...]) -> CodeType:
     code: CodeType = space[function.__name__].__code__
     if code.co_freevars != function.__code__.co_freevars:
         raise Misfit(f"{name} uses names of what encloses it, so its code cannot be exchanged")
+    for step in dis.get_instructions(code):
+        is_global = step.opname == "LOAD_GLOBAL"
+        if is_global and step.argval not in space and not hasattr(builtins, step.argval):
+            raise Misfit(f"{name} has no variable {step.argval}")
     return code
 
 

@@ -18,7 +18,9 @@ from pyraft_fast._storage.disk import write_all
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import snapshot_path, write_temporary
 from pyraft_fast.errors import RaftException
+from tests.sim.disk import STRAY_LINE
 from tests.sim.loop import PowerLoss, Process
+from tests.unit.raft.invariants import require
 
 
 class ProcessExit(BaseException):
@@ -288,6 +290,12 @@ class SimSnapshotWriter(SnapshotWriter):
             self._is_writing = False
             self._process.machine.disk.write_stray_line(self._path + TEMPORARY)
             self._verify()
+
+    def _verified(self, error: Any) -> None:
+        file = self._process.machine.disk.files.get(self._path)
+        if error is None and file is not None:
+            require(STRAY_LINE not in file.live, "a damaged snapshot never counts", self._path)
+        super()._verified(error)
 
     def _in_thread(self, job: Callable[[], None]) -> None:
         SimThread(self._process, job).start()
