@@ -83,7 +83,7 @@ RELEASED: Final[list[Bug]] = [
             "self._host.engine._service.shard.proposer.write_ahead([REPAIR, *declaration], "
             "__import__('pyraft_fast')._commands.state.agreement.SYSTEM_OFFSET)",
         ),
-        seeds=17,
+        seeds=52,
     ),
     bug(
         "preferred-leader-hangs",
@@ -96,7 +96,7 @@ RELEASED: Final[list[Bug]] = [
             "if raft.settings_of(nid).priority < raft.config.priority:\n"
             "        raise MembershipError('leadership would return')\n    return peer",
         ),
-        seeds=12,
+        seeds=20,
     ),
     bug(
         "full-node-takes-the-lead",
@@ -108,7 +108,7 @@ RELEASED: Final[list[Bug]] = [
             "NOBODY if is_unfit else raft.config.priority",
             "raft.config.priority",
         ),
-        seeds=7,
+        seeds=32,
     ),
     bug(
         "clock-in-a-handler-costs-a-node",
