@@ -23,10 +23,10 @@ def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.Monkey
     def rewrite(words: list[str], *rest: Any) -> Any:
         return call(["set", *words[1:], "nx"] if words[0] == "setnx" else words, *rest)
 
-    def translate(self: Any, pending: Any, value: Any) -> None:
+    def translate(self: Any, pending: Any, value: Any, is_probe: bool) -> None:
         if pending.kind == "setnx" and (value is None or value is True):
             value = 1 if value else 0
-        answered(self, pending, value)
+        answered(self, pending, value, is_probe)
 
     def record(self: Any, origin: Any, row: Any, words: list[str], *rest: Any) -> Any:
         if words[0] == "set":
