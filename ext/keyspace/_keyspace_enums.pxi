@@ -22,7 +22,7 @@ cdef bint is_enum(object value) except -1:
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def enum_value(value, /):
-    """What is stored for a member of a str or int enum, or None for anything else."""
+    """The stored value of a member of a str or int enum, or None for anything else."""
     return scalar_of(value) if is_enum(value) else None
 
 

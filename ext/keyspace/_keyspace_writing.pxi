@@ -32,7 +32,7 @@ cdef class StoredContainers:
     A fetched container may be large and have changed in one spot. So if it has more than FEW
     entries, we descend only into the newest one and those that the command's words name. One that
     has grown by an eighth, as after `update`, is checked in full, which costs no more than growing.
-    What this or the command's digest leaves out is for `_commands.state.full_checks`.
+    `_commands.state.full_checks` covers the parts that this or the command's digest leaves out.
     """
 
     cdef dict placed  # key -> whether its container is new, and needs a full check

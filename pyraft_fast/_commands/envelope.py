@@ -31,7 +31,7 @@ _KEEPS_TYPES: Final = "\x01"
 
 
 class NumberedWrite:
-    """What an envelope says. `command_hash` is 0 if the write has none."""
+    """The fields of an envelope. `command_hash` is 0 if the write has none."""
 
     def __init__(self, session: str, number: int, until_ms: int, command_hash: int = 0) -> None:
         self.session = session

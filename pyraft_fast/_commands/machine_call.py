@@ -17,7 +17,7 @@ from pyraft_fast._native._keyspace import copied
 
 
 class CallSource(Enum):
-    """Where a call has come from."""
+    """The origin of a call."""
 
     # The node's own process, which can take the very objects that a read returns.
     PROGRAM = "program"

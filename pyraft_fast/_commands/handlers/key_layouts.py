@@ -1,6 +1,6 @@
-"""Where a handler's keys stand among its words, which decides the group that runs it.
+"""The positions of a handler's keys among its words, which decide the group that runs it.
 
-A docstring can say that, and is no part of a fingerprint. So a write's layout is part of the
+A docstring can state them, and is no part of a fingerprint. So a write's layout is part of the
 agreement, and the log never goes by a node's own program.
 """
 

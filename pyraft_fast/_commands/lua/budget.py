@@ -30,7 +30,7 @@ UNWEIGHED_BYTES_MAX: Final = 16 * MIB  # of replies
 
 
 class VisitedDatabase:
-    """What a script has named in one database."""
+    """The keys that a script has named in one database."""
 
     def __init__(self, store: Store, key_count: int) -> None:
         self.store = store

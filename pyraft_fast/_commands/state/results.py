@@ -35,7 +35,7 @@ UsedNumbers: TypeAlias = dict[int, list[Any]]
 
 
 class StoreChange:
-    """What one call has changed in one store. `StoreView` explains the fields.
+    """One call's changes to one store. `StoreView` explains the fields.
 
     Two things keep a change short in the log: a long value may be a patch, and `is_cleared` stands
     for the removal of all earlier items.

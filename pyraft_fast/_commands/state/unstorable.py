@@ -70,12 +70,13 @@ def parts(value: object) -> Iterable[tuple[Any, object]]:
 def fault_in(value: object, is_storable: StorableTest, place: str = "", depth: int = 0) -> str:
     """Say which part of a value cannot be stored, and where it is."""
     what = kind_of(value)
-    for slot, part in parts(value) if depth < NESTED_MAX else ():
-        if not (isinstance(value, SEQUENCES) or is_storable({slot: None})):
-            what = f"{kind_of_key(slot)} as a key"
-            break
-        if not is_storable(part):
-            return fault_in(part, is_storable, f"{place}[{slot!r}]", depth + 1)
+    if depth < NESTED_MAX:
+        for slot, part in parts(value):
+            if not (isinstance(value, SEQUENCES) or is_storable({slot: None})):
+                what = f"{kind_of_key(slot)} as a key"
+                break
+            if not is_storable(part):
+                return fault_in(part, is_storable, f"{place}[{slot!r}]", depth + 1)
     return f"{what} cannot be stored" + (f", at {place:.{SHOWN_MAX}}" if place else "")
 
 
