@@ -12,13 +12,13 @@ only. If a reply exceeds the memory limit, the script's next allocation fails.
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.object cimport PyObject
-from libc.math cimport INFINITY, fabs, floor, isfinite, isnan, trunc
+from libc.math cimport INFINITY, fabs, floor, isfinite, isnan, ldexp, trunc
 from libc.stddef cimport ptrdiff_t
 from libc.stdint cimport INT8_MIN, INT16_MIN, INT32_MIN, UINT8_MAX, UINT16_MAX, UINT32_MAX
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT32_MAX, INT64_MIN, SIZE_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.stdlib cimport free, malloc, realloc, strtod
-from libc.string cimport memcpy, memset, strchr, strcmp, strcspn, strlen, strncmp, strpbrk
+from libc.stdlib cimport atoi, calloc, free, malloc, realloc, strtod
+from libc.string cimport memcmp, memcpy, memset, strchr, strcmp, strcspn, strlen, strncmp, strpbrk
 
 from lupa import lua51
 
@@ -44,6 +44,7 @@ cdef extern from "word_text.h":
     str word_text(const char* p, Py_ssize_t size)
     str name_text(const char* p, Py_ssize_t size)
 
+include "_lua_strings.pxi"
 include "_lua_heap.pxi"
 include "_lua_api.pxi"
 
@@ -144,6 +145,7 @@ cdef class LuaState:
         self.bounds.used = self.bounds.heap.head.used
         self.bounds.steps_left = self.steps_max
         self.bounds.most = self.memory_bytes_max
+        self.bounds.random_state = UNSEEDED
         self.bounds.meters_comparisons = True  # for a library, which is loaded without `begin`
 
     def clear(self):
@@ -401,7 +403,10 @@ include "_lua_meter.pxi"
 include "_lua_errors.pxi"
 include "_lua_buffer.pxi"
 include "_lua_values.pxi"
+include "_lua_fractions.pxi"
 include "_lua_search.pxi"
 include "_lua_json.pxi"
 include "_lua_msgpack.pxi"
+include "_lua_numbers.pxi"
+include "_lua_struct.pxi"
 include "_lua_native.pxi"

@@ -25,6 +25,7 @@ cdef extern from *:
         F(void, lua_settop, (lua_State *, int)) \\
         F(void, lua_pushvalue, (lua_State *, int)) \\
         F(int, lua_type, (lua_State *, int)) \\
+        F(int, lua_isnumber, (lua_State *, int)) \\
         F(int, lua_toboolean, (lua_State *, int)) \\
         F(double, lua_tonumber, (lua_State *, int)) \\
         F(const char *, lua_tolstring, (lua_State *, int, size_t *)) \\
@@ -135,6 +136,7 @@ cdef extern from *:
     void lua_settop(lua_State* lua, int index) noexcept
     void lua_pushvalue(lua_State* lua, int index) noexcept
     int lua_type(lua_State* lua, int index) noexcept
+    int lua_isnumber(lua_State* lua, int index) noexcept
     int lua_toboolean(lua_State* lua, int index) noexcept
     double lua_tonumber(lua_State* lua, int index) noexcept
     const char* lua_tolstring(lua_State* lua, int index, size_t* size) noexcept
@@ -221,6 +223,7 @@ cdef struct Bounds:
     long long steps_left
     long long next_breath  # other threads get a turn when `steps_left` falls below this
     long long reply_left  # steps left for converting the script's result
+    int64_t random_state  # of `math.random`
     const char* too_long  # the error raised when the steps run out
     size_t too_long_size
     PyObject* state  # the State that owns these limits

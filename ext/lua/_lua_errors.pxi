@@ -18,6 +18,14 @@ cdef int shown(lua_State* lua) noexcept:
     return 1
 
 
+cdef int to_string(lua_State* lua) noexcept:
+    """`shown`, except that `cjson.null` has its address, which is the same everywhere."""
+    if lua_type(lua, 1) != LUA_TLIGHTUSERDATA:
+        return shown(lua)
+    lua_pushstring(lua, b"userdata: (nil)")
+    return 1
+
+
 cdef void push_shown(lua_State* lua, int place) noexcept:
     cdef int kind = lua_type(lua, place)
     if kind == LUA_TSTRING:

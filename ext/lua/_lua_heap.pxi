@@ -51,6 +51,7 @@ cdef struct Heap:
     size_t size
     bint is_running  # if not, large blocks are in the heap too, and are saved with it
     LargeBlock large  # a ring of those from malloc
+    StringIndex strings
 
 
 cdef int open_heap(Heap* heap) except -1:
@@ -84,6 +85,7 @@ cdef void clear_heap(Heap* heap) noexcept nogil:
     """Free all blocks. The interpreter is unusable until its heap is restored."""
     while heap.large.after != &heap.large:
         free(unlink_block(heap.large.after))
+    drop_index(&heap.strings)
     resize_heap(heap, HEAP_BYTES_KEPT)
     heap.head.top = 0
 
@@ -149,6 +151,7 @@ cdef void* allocate_in_heap(
     cdef bint may_refuse = bounds.strict and size > old_size
     cdef void* block = NULL
     cdef size_t top_max
+    note_allocation(&bounds.heap.strings, old, old_size)
     if may_refuse and bounds.used + (size - old_size) > bounds.most:
         return NULL
     if size > SMALL_BYTES_MAX and is_from_malloc(&bounds.heap, old):

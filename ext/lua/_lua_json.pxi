@@ -10,6 +10,7 @@ cdef struct JsonEncoder:
     bint allows_invalid, is_invalid_null  # for NaN and the infinities
     bint converts_sparse  # into objects
     double sparse_ratio, sparse_safe
+    double index_max  # a table with a higher key, such as a time in milliseconds, is an object
 
 
 cdef struct JsonDecoder:
@@ -31,8 +32,17 @@ cdef int json_null(lua_State* lua) noexcept:
 
 cdef int encode_json(lua_State* lua) noexcept:
     """`encode_json(value, depth_max, precision, invalid_numbers, converts, ratio, safe)`."""
+    return encode_json_within(lua, INT32_MAX)
+
+
+cdef int encode_json_at_level_7(lua_State* lua) noexcept:
+    return encode_json_within(lua, INFINITY)
+
+
+cdef int encode_json_within(lua_State* lua, double index_max) noexcept:
     cdef char[CAPACITY_MIN] start
     cdef JsonEncoder encoder
+    encoder.index_max = index_max
     encoder.depth_max = min(<int> lua_tonumber(lua, 2), CODEC_DEPTH_MAX)
     encoder.precision = <int> lua_tonumber(lua, 3)
     encoder.allows_invalid = lua_toboolean(lua, 4)
@@ -43,7 +53,7 @@ cdef int encode_json(lua_State* lua) noexcept:
     open_buffer(lua, &encoder.out, start, CAPACITY_MIN)
     lua_pushvalue(lua, 1)
     put_json(lua, &encoder, 0)
-    lua_pushlstring(lua, encoder.out.data, encoder.out.used)
+    push_string(lua, encoder.out.data, encoder.out.used)
     return 1
 
 
@@ -137,6 +147,8 @@ cdef void put_json_table(lua_State* lua, JsonEncoder* encoder, int depth) noexce
         lua_pushfstring(lua, b"Cannot serialise, excessive depth (%d)", depth)
         lua_error(lua)
     length = array_length(lua, &count)
+    if length > encoder.index_max:
+        length = -1
     is_sparse = (
         encoder.sparse_ratio > 0
         and length > encoder.sparse_safe
@@ -325,7 +337,7 @@ cdef void push_json_string(lua_State* lua, JsonDecoder* decoder) noexcept:
     if decoder.text.used:
         put(lua, &decoder.text, plain, size)
         plain, size = decoder.text.data, decoder.text.used
-    lua_pushlstring(lua, plain, size)
+    push_string(lua, plain, size)
 
 
 cdef void put_unescaped(lua_State* lua, JsonDecoder* decoder) noexcept:

@@ -177,6 +177,26 @@ cdef int shifting(lua_State* lua) noexcept:
     return 1
 
 
+cdef int call_repeating(lua_State* lua) noexcept:
+    cdef size_t size
+    cdef double count
+    luaL_checklstring(lua, 1, &size)
+    count = trunc(luaL_checknumber(lua, 2))
+    if size == 0 or not count > 0:  # repeating "" would loop without counting steps
+        lua_pushstring(lua, b"")
+        return 1
+    if size * count > lua_tonumber(lua, LUA_FIRST_UPVALUE - 1):
+        return luaL_error(lua, b"resulting string too large")
+    charge_work(lua, VALUE_STEPS + size * <size_t> count // PASSED_BYTES_PER_STEP)
+    return call_wrapped(lua)
+
+
+cdef int repeating(lua_State* lua) noexcept:
+    """`repeating(f, bytes_max)`: wrap `string.rep`, limiting its result and charging for it."""
+    lua_pushcclosure(lua, call_repeating, 2)
+    return 1
+
+
 cdef int call_resume(lua_State* lua) noexcept:
     cdef lua_State* thread = lua_tothread(lua, 1)
     if thread != NULL:

@@ -33,7 +33,7 @@ cdef int pack_msgpack(lua_State* lua) noexcept:
     for place in range(1, count + 1):
         lua_pushvalue(lua, place)
         put_msgpack(lua, &out, 0)
-    lua_pushlstring(lua, out.data, out.used)
+    push_string(lua, out.data, out.used)
     return 1
 
 
@@ -250,7 +250,7 @@ cdef double take_number(lua_State* lua, Unpacker* unpacker, int code) noexcept:
 cdef void push_msgpack_string(lua_State* lua, Unpacker* unpacker, uint64_t size) noexcept:
     cdef const unsigned char* data = take_bytes(lua, unpacker, size)
     charge_work(lua, size // COPIED_BYTES_PER_STEP)
-    lua_pushlstring(lua, <const char*> data, size)
+    push_string(lua, <const char*> data, size)
 
 
 cdef void push_msgpack_array(

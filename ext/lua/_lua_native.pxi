@@ -54,13 +54,14 @@ def standard_library():
     return take_native(state.lua)
 
 
-NATIVE = {
+# The names and their order shape the heap, so a released level's table never changes.
+LEVEL_7_NATIVE = {
     b"are_empty": native(are_empty),
     b"ballast": native(ballast),
     b"bounded": native(call_bounded),
     b"call": native(call_command),
     b"decode_json": native(decode_json),
-    b"encode_json": native(encode_json),
+    b"encode_json": native(encode_json_at_level_7),
     b"explain": native(explain),
     b"fatal": native(fatal),
     b"is_over": native(is_over),
@@ -78,4 +79,31 @@ NATIVE = {
     b"unpack_limit_msgpack": native(unpack_limit_msgpack),
     b"unpack_msgpack": native(unpack_msgpack),
     b"unpack_one_msgpack": native(unpack_one_msgpack),
+}
+NATIVE = {
+    **LEVEL_7_NATIVE,
+    b"bit": {
+        b"arshift": native(bit_arshift),
+        b"band": native(bit_and),
+        b"bnot": native(bit_not),
+        b"bor": native(bit_or),
+        b"bswap": native(bit_swap),
+        b"bxor": native(bit_xor),
+        b"lshift": native(bit_lshift),
+        b"rol": native(bit_rol),
+        b"ror": native(bit_ror),
+        b"rshift": native(bit_rshift),
+        b"tobit": native(bit_tobit),
+        b"tohex": native(bit_tohex),
+    },
+    b"encode_json": native(encode_json),
+    b"make_random": native(make_random),
+    b"repeating": native(repeating),
+    b"seed_random": native(seed_random),
+    b"struct": {
+        b"pack": native(pack_struct),
+        b"size": native(size_struct),
+        b"unpack": native(unpack_struct),
+    },
+    b"tostring": native(to_string),
 }

@@ -51,13 +51,13 @@ cdef int push_part(
     if place >= search.count:
         if place > 0:
             return luaL_error(lua, b"invalid capture index")
-        lua_pushlstring(lua, at, end - at)
+        push_string(lua, at, end - at)
     elif part.size == PART_PLACE:
         lua_pushnumber(lua, part.begin - search.text + 1)
     elif part.size == PART_OPEN:
         return luaL_error(lua, b"unfinished capture")
     else:
-        lua_pushlstring(lua, part.begin, part.size)
+        push_string(lua, part.begin, part.size)
     return 1
 
 
@@ -231,7 +231,7 @@ cdef int gsub(lua_State* lua) noexcept:
         if is_fixed:
             break
     put(lua, &out, kept, search.end - kept)
-    lua_pushlstring(lua, out.data, out.used)
+    push_string(lua, out.data, out.used)
     lua_pushnumber(lua, count)
     return 2
 

@@ -47,7 +47,7 @@ cdef int push(lua_State* lua, object value, int protocol) except -1:
     """Push a value. Replies are converted as Redis does for this RESP version."""
     kind = type(value)
     if kind is bytes:
-        lua_pushlstring(lua, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
+        push_string(lua, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
     elif kind is str:
         push_text(lua, value)
     elif kind is int:
@@ -79,12 +79,10 @@ cdef int push(lua_State* lua, object value, int protocol) except -1:
 
 cdef int push_text(lua_State* lua, str value) except -1:
     if PyUnicode_IS_COMPACT_ASCII(value):
-        lua_pushlstring(
-            lua, <const char*> PyUnicode_1BYTE_DATA(value), PyUnicode_GET_LENGTH(value)
-        )
+        push_string(lua, <const char*> PyUnicode_1BYTE_DATA(value), PyUnicode_GET_LENGTH(value))
     else:
         data = escaped_encode(value)
-        lua_pushlstring(lua, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+        push_string(lua, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
     return 0
 
 

@@ -3,8 +3,10 @@
 from collections.abc import Sequence
 from typing import Any, final
 
-NATIVE: dict[bytes, NativeFunction]
+LEVEL_7_NATIVE: dict[bytes, NativeFunction]
+NATIVE: dict[bytes, NativeFunction | dict[bytes, NativeFunction]]
 
+def shortest_text(number: float, /) -> str: ...
 def standard_library() -> dict[bytes, Any]: ...
 
 @final

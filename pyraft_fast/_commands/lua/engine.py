@@ -9,12 +9,10 @@ from __future__ import annotations
 import hashlib
 import logging
 import math
-from decimal import Context, Decimal
 from functools import cache, partial
 from importlib import resources
 from typing import Any, Final
 
-from pyraft_fast._commands.lua import libraries
 from pyraft_fast._commands.lua.values import as_parsed
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.words import Words, raw
@@ -29,7 +27,7 @@ from pyraft_fast._limits import (
     SCRIPT_TEXT_BYTES_MAX,
 )
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._native._lua import NATIVE, LuaState, standard_library
+from pyraft_fast._native._lua import NATIVE, LuaState, shortest_text, standard_library
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 
 LOG_LINES_MAX: Final = 10  # for each run of a script
@@ -39,7 +37,6 @@ IMAGES_BYTES_MAX: Final = 8 * MIB  # of recent scripts; others are compiled agai
 OUT_OF_MEMORY: Final = "not enough memory"  # Lua's own message
 BAD_WORDS: Final = "Lua redis lib command arguments must be strings or integers"
 NO_WORDS: Final = "Please specify at least one argument for this redis lib call"
-DIGITS: Final = Context(17, Emin=-999, Emax=999)  # a program may have changed the default context
 ERROR_STEPS: Final = 200  # for a command that fails
 FLAGS: Final = frozenset(
     {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
@@ -64,17 +61,27 @@ class NoRoom(Exception):
     """The script took more memory than the interpreter may have."""
 
 
-def _may_call(running: libraries.Random, *words: object) -> object:
-    """`redis.acl_check_cmd`. Raises ValueError."""
-    if not words:
-        raise ValueError(NO_WORDS)
-    if any(word is None or isinstance(word, bool) for word in words):
-        raise ValueError(BAD_WORDS)
-    texts = [word_of(word) if isinstance(word, bytes) else str(word) for word in words]
-    return running.journal.may_call(texts)
+class RunningScript:
+    """Leads Lua's callbacks to the journal of the current run."""
+
+    def __init__(self) -> None:
+        self.journal: Any = None
 
 
-def _log(running: libraries.Random, level: Any, text: bytes) -> None:
+def _may_call(running: RunningScript, *words: object) -> tuple[bool, object]:
+    """`redis.acl_check_cmd`. Returns True and its result, or False and an error message."""
+    try:
+        if not words:
+            raise ValueError(NO_WORDS)
+        if any(word is None or isinstance(word, bool) for word in words):
+            raise ValueError(BAD_WORDS)
+        texts = [word_of(word) if isinstance(word, bytes) else str(word) for word in words]
+        return True, running.journal.may_call(texts)
+    except (TypeError, ValueError, OverflowError, IndexError) as error:
+        return False, str(error).encode()
+
+
+def _log(running: RunningScript, level: Any, text: bytes) -> None:
     """`redis.log`. Every node writes the line, and writes it again when it replays its log."""
     journal = running.journal
     journal.lines_logged += 1
@@ -92,17 +99,12 @@ def bytecode(name: str, source: bytes) -> bytes:
     return raw(dump(source, "=" + name)[1])
 
 
-def host_of(running: libraries.Random) -> dict[bytes, object]:
+def host_of(running: RunningScript) -> dict[bytes, object]:
     """The sandbox's host functions and constants. Their order shapes the heap, so use no set."""
     return {
         b"sha1hex": lambda data: hashlib.sha1(data, usedforsecurity=False).hexdigest().encode(),
-        b"random": libraries.answering(running.random),
-        b"random_seed": libraries.answering(running.seed),
-        b"bit": {
-            name.encode(): libraries.answering(helper) for name, helper in libraries.BIT.items()
-        },
-        b"struct": {name.encode(): helper for name, helper in libraries.STRUCT.items()},
-        b"may_call": libraries.answering(partial(_may_call, running)),
+        b"seed": lambda: running.journal.seed(),
+        b"may_call": partial(_may_call, running),
         b"log": partial(_log, running),
         b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
         b"flags": {flag.encode(): True for flag in sorted(FLAGS)},
@@ -116,7 +118,7 @@ class Interpreter:
     def __init__(self, memory_bytes_max: int) -> None:
         self._too_long = f"ERR the script was ended after {SCRIPT_STEPS_MAX} steps"
         # Lua's callbacks must not refer to `self`: the cycle would keep the state's memory alive.
-        self._random = libraries.Random()
+        self._running = RunningScript()
         self._images: dict[str, bytes] = {}
         self._images_bytes = 0
         self._open(memory_bytes_max, SCRIPT_STEPS_MAX, self._too_long.encode())
@@ -124,14 +126,20 @@ class Interpreter:
     def _open(self, bytes_max: int, steps_max: int, too_long: bytes) -> None:
         """Create the state and load the sandbox."""
         self._state: Any = LuaState(bytes_max, steps_max, too_long, True, True)
-        host = host_of(self._random)
-        host[b"lua"], host[b"native"] = standard_library(), NATIVE
-        parts: dict[bytes, Any] = {b"host": host}
-        for name, source in SOURCES.items():
-            parts[name.encode()] = bytecode(name, source)
+        parts = self._parts()
         functions: Any = self._state.load(parts[b"sandbox"], b"=sandbox", parts.get)
         self._compile, self._open_script, self._open_library = functions
         self._sandbox: bytes = self._state.save()
+
+    def _parts(self) -> dict[bytes, Any]:
+        """The host and the compiled Lua files, which the sandbox fetches by name."""
+        host = host_of(self._running)
+        host[b"lua"] = standard_library()
+        host[b"native"] = NATIVE
+        parts: dict[bytes, Any] = {b"host": host}
+        for name, source in SOURCES.items():
+            parts[name.encode()] = bytecode(name, source)
+        return parts
 
     def check(self, sha: str, text: str, is_library: bool = False) -> bytes:
         """Compile a script and return its image. Raises NoRoom, ReplyError or CommandError."""
@@ -182,7 +190,7 @@ class Interpreter:
         function: str | None = None,
     ) -> object:
         """Run a script and return its result. Raises NoRoom, ReplyError or CommandError."""
-        self._random.journal = journal
+        self._running.journal = journal
         image = self.check(sha, text, function is not None)
         journal.state = self._state
         try:
@@ -196,14 +204,14 @@ class Interpreter:
         finally:
             journal.state = None
             # The journal may hold millions of names.
-            self._random.journal = self._random.seeded_journal = None
+            self._running.journal = None
 
     def _failure(self, message: Any) -> Exception:
         """The exception for an error that has ended the running script."""
         if message == OUT_OF_MEMORY:
             return NoRoom()
-        if self._random.journal is not None:
-            self._random.journal.is_runaway = message == self._too_long
+        if self._running.journal is not None:
+            self._running.journal.is_runaway = message == self._too_long
         return ReplyError(message)
 
 
@@ -240,13 +248,7 @@ class ReplyJournal:
         """The argument that a command gets for a Lua number, other than a small integer."""
         if self.level < rules.SHORT_NUMBERS or not math.isfinite(number):
             return f"{number:.17g}"
-        if number.is_integer() and abs(number) <= 2**62:
-            return str(int(number))
-        # Redis' choice of notation: 0.00001 and 123456789012345670000, but 1.5e-6 and 1e+19.
-        short = Decimal(repr(number)).normalize(DIGITS)
-        power = short.adjusted()
-        zeros = power + 1 - len(short.as_tuple().digits)
-        return format(short, "f" if -7 < zeros < 8 or abs(power) < 4 else "e")
+        return shortest_text(number)
 
     def seed(self) -> int:
         """Return 48 random bits, the same on every call."""

@@ -10,6 +10,10 @@ local error, ipairs, loadstring, next, pcall, select, setfenv, type, xpcall =
 local coroutine, math, string, table = lua.coroutine, lua.math, lua.string, lua.table
 local spend, priced, shifting, resuming = native.meter()
 local fatal, shown = native.fatal, native.shown
+local tonumber = priced(lua.tonumber, 2, 1 / 16)
+
+-- A library takes a number wherever it takes a string.
+local function is_text(value) return type(value) == "string" or type(value) == "number" end
 
 -- A script's pcall cannot catch an error that ends it, and its xpcall cannot replace that.
 
@@ -38,23 +42,6 @@ local function limited_xpcall(work, handler)
   end))
 end
 
--- Python functions return a success flag, followed by their results or an error message.
-
-local function checked(ok, ...)
-  if not ok then error(..., 3) end
-  return ...
-end
-
-local function wrapped(call)
-  return function(...) return checked(call(...)) end
-end
-
-local function all_wrapped(calls)
-  local library = {}
-  for name, call in next, calls do library[name] = wrapped(call) end
-  return library
-end
-
 -- string, table and math. Prices are steps per call, per unit of input and per byte of output.
 
 local PRICES = {
@@ -64,23 +51,16 @@ local PRICES = {
     lower = { 2, 1 / 8 }, upper = { 2, 1 / 8 }, reverse = { 2, 1 / 8 }, gsub = { 4, 0, 1 / 64 },
   },
 }
-local rep, TEXT_BYTES_MAX = string.rep, host.text_bytes_max
 
 for name, search in next, native.search() do string[name] = search end
 string.gfind, string.dump = string.gmatch, nil
+string.rep = native.repeating(string.rep, host.text_bytes_max)
 table.insert, table.remove = shifting(table.insert, 3), shifting(table.remove, 2)
-math.random, math.randomseed = wrapped(host.random), wrapped(host.random_seed)
+math.random, math.randomseed = native.make_random(host.seed), native.seed_random
 for _, library in ipairs({ table, string }) do
   for name, price in next, PRICES[library] do
     library[name] = priced(library[name], lua.unpack(price))
   end
-end
-
-function string.rep(text, count)
-  if #text * count > TEXT_BYTES_MAX then error("resulting string too large", 2) end
-  text = rep(text, #text > 0 and count or 0) -- repeating "" would loop without counting steps
-  spend(#text / 4)
-  return text
 end
 
 local concat, find, gsub, sub = table.concat, string.find, string.gsub, string.sub
@@ -131,16 +111,17 @@ local set_protocol = native.set_protocol
 
 local function sha1hex(...)
   if select("#", ...) ~= 1 then error("wrong number of arguments", 2) end
-  return host_sha1hex(shown(...))
+  return host_sha1hex(is_text(...) and shown(...) or "")
 end
 
 local function log(level, ...)
   if select("#", ...) == 0 then error("redis.log() requires two arguments or more.", 2) end
-  if type(level) ~= "number" then error("First argument must be a number (log level).", 2) end
+  level = tonumber(level)
+  if not level then error("First argument must be a number (log level).", 2) end
   if not (level >= 0 and level <= 3) then error("Invalid debug level.", 2) end
   local parts = {}
   for _, part in ipairs({ ... }) do
-    if type(part) == "string" or type(part) == "number" then
+    if is_text(part) then
       parts[#parts + 1] = sub(part, 1, 1000)
     end
   end
@@ -148,7 +129,7 @@ local function log(level, ...)
 end
 
 local function setresp(...)
-  local version = ...
+  local version = tonumber((...))
   if select("#", ...) ~= 1 then error("redis.setresp() requires one argument.", 2) end
   if version ~= 2 and version ~= 3 then error("RESP version must be 2 or 3.", 2) end
   set_protocol(version)
@@ -177,7 +158,8 @@ local redis = {
 -- Basic functions
 
 local function load_text(text, name)
-  if type(text) ~= "string" or sub(text, 1, 1) == "\27" then return nil, "no text of a script" end
+  if not is_text(text) or sub(text, 1, 1) == "\27" then return nil, "no text of a script" end
+  text = shown(text)
   spend(2 * #text)
   local chunk, trouble = loadstring(text, name or script.source)
   if not chunk then
@@ -206,7 +188,7 @@ return {
   _VERSION = "Lua 5.1", assert = lua.assert, error = error, ipairs = ipairs, next = next,
   pairs = lua.pairs, rawequal = lua.rawequal, rawget = lua.rawget, rawset = lua.rawset,
   select = select, getmetatable = table_metatable, setmetatable = lua.setmetatable, type = type,
-  tonumber = priced(lua.tonumber, 2, 1 / 16), tostring = shown, unpack = priced(native.unpack, 2),
+  tonumber = tonumber, tostring = native.tostring, unpack = priced(native.unpack, 2),
   pcall = limited_pcall, xpcall = limited_xpcall, load = load_parts, loadstring = load_text,
   -- Scripts can neither see nor steer the collector.
   gcinfo = function() return 0 end,
@@ -214,7 +196,7 @@ return {
 
   redis = redis, string = string, table = table, math = math, coroutine = coroutine,
   os = { clock = function() return 0 end },
-  bit = all_wrapped(host.bit), struct = all_wrapped(host.struct),
+  bit = native.bit, struct = native.struct,
   cjson = loadstring(fetch("json"))(host, script.json_settings),
   cmsgpack = {
     pack = native.pack_msgpack, unpack = native.unpack_msgpack,

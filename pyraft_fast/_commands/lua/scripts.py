@@ -17,7 +17,7 @@ from pyraft_fast._commands.lua.budgeted_run import BudgetedRun
 from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine
 from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS, SMALL_IMAGES
+from pyraft_fast._commands.state.rules import NATIVE_LIBRARIES, SCRIPT_BUDGETS
 from pyraft_fast._commands.state.script_cache import sha_of
 from pyraft_fast._commands.state.script_limits import BASE_STEPS, record_stop
 from pyraft_fast._commands.state.store import Context, Store
@@ -63,7 +63,7 @@ HELP: Final = [
 
 
 def _engine(level: int) -> LuaEngine:
-    return ENGINE if level >= SMALL_IMAGES else OLD_ENGINES[level]
+    return ENGINE if level >= NATIVE_LIBRARIES else OLD_ENGINES[level]
 
 
 def _flags_of(script: str) -> Collection[str]:

@@ -55,6 +55,7 @@ HASHED_REPEATS: Final = 8  # RAFT.ONCE repeats an answer only for the command th
 GROUPED_HANDLERS: Final = 8  # the agreement says where a handler's keys are, so groups can run it
 PACKED_REPEATS: Final = 8  # RAFT.ONCE keeps a machine's answer for a Python caller as it was packed
 SCRIPT_BUDGETS: Final = 8  # a script's limits grow with the data that it finds; stops are recorded
+NATIVE_LIBRARIES: Final = 8  # `bit` and `struct` are in C; libraries take arguments as in Redis
 WHOLE_ZADD: Final = 8  # a ZADD that refuses its only member leaves no empty key
 SCORED_LEX_RANGES: Final = 8  # a lexical range is searched among the members of all scores
 PAGED_LONG_ELEMENTS: Final = 8  # a scan returns a few long elements in pages

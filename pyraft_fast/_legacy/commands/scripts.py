@@ -1,4 +1,4 @@
-"""Scripts at levels 1 to 6.
+"""Scripts at levels 1 to 7.
 
 Up to level 4 they share an interpreter, which is fuller on one node than on another. A script that
 runs out of memory there starts over in a new one with four times the room, and the replies it has
@@ -19,12 +19,23 @@ from pyraft_fast._commands.state.rules import SMALL_IMAGES
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, option
 from pyraft_fast._legacy import rules
-from pyraft_fast._legacy.commands.lua.interpreters import SharedInterpreter, WholeHeapInterpreter
+from pyraft_fast._legacy.commands.lua.interpreters import (
+    PythonLibrariesInterpreter,
+    SharedInterpreter,
+    WholeHeapInterpreter,
+)
 from pyraft_fast._limits import SCRIPT_MEMORY_BYTES_MAX
 from pyraft_fast.errors import CommandError
 
 SHARED_BYTES_MAX: Final = SCRIPT_MEMORY_BYTES_MAX // 4
 COMPILED_MAX: Final = 1024  # scripts that a shared interpreter keeps
+
+
+class PythonLibrariesEngine(LuaEngine):
+    """The engine of level 7."""
+
+    def _create(self) -> Interpreter:
+        return PythonLibrariesInterpreter(SCRIPT_MEMORY_BYTES_MAX)
 
 
 class WholeHeapEngine(LuaEngine):
@@ -135,4 +146,5 @@ def old_engines() -> dict[int, LuaEngine]:
     engines: dict[int, LuaEngine] = {
         level: SharedEngine(level) for level in range(1, rules.ISOLATED_SCRIPTS)
     }
+    engines[SMALL_IMAGES] = PythonLibrariesEngine()
     return engines | dict.fromkeys(range(rules.ISOLATED_SCRIPTS, SMALL_IMAGES), WholeHeapEngine())

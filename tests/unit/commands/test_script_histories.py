@@ -84,7 +84,9 @@ def test_these_scripts_differ_in_a_shared_interpreter() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("level", "wanted"), [(5, "8b0541a4ba139828"), (7, "6fa9177308bd394e")])
+@pytest.mark.parametrize(
+    ("level", "wanted"), [(5, "8b0541a4ba139828"), (7, "6fa9177308bd394e"), (8, "a13e911c0336fad8")]
+)
 def test_scripts_do_the_same_after_any_history_in_any_process(level: int, wanted: str) -> None:
     """If the digest changes, nodes of two releases would differ: that needs a new level."""
     program = f"from {__name__} import digest; print(digest({level}, 0))"
@@ -93,7 +95,7 @@ def test_scripts_do_the_same_after_any_history_in_any_process(level: int, wanted
     assert {other.decode().strip(), digest(level, 1), digest(level, 2)} == {wanted}
 
 
-@pytest.mark.parametrize("level", [5, 7])
+@pytest.mark.parametrize("level", [5, 7, 8])
 def test_a_stopped_script_leaves_nothing_behind(level: int, monkeypatch) -> None:
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 100_000)
     renew_engines(monkeypatch)

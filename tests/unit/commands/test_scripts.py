@@ -2,9 +2,7 @@
 
 import gc
 import os
-import re
 import shutil
-import socket
 import subprocess
 import sys
 import weakref
@@ -15,11 +13,12 @@ import pytest
 from pyraft_fast._commands.lua import engine, scripts
 from pyraft_fast._legacy.commands import scripts as old_scripts
 from pyraft_fast._limits import MIB
-from pyraft_fast._native._resp import ReplyParser, encode, encode_command
+from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, NoScript, ReplyError
 from tests.support.peers import REDIS_7, REDIS_8, require_version
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, at_level
+from tests.unit.commands.raw_replies import PLACE, Wire
 from tests.unit.commands.redis_versions import node_like
 
 LOCK = (
@@ -189,30 +188,8 @@ SCRIPTS = [
     "#!python\nreturn 1",
 ]  # fmt: skip
 
-# Where an error was raised. This is unknown after `return f()`, since that is a tail call.
-PLACE = re.compile(rb" script: \w+, on @user_script:\d+.|(?<=-ERR )user_script:\d+: ")
 
-
-class Wire:
-    """A connection to redis-server that returns raw replies."""
-
-    def __init__(self, client) -> None:
-        options = client.connection_pool.connection_kwargs
-        self.socket = socket.create_connection((options["host"], options["port"]), 10)
-
-    def ask(self, *words: str) -> bytes:
-        self.socket.sendall(encode_command(words))
-        parser, data = ReplyParser(), b""
-        while True:
-            part = self.socket.recv(65536)
-            assert part
-            data += part
-            parser.feed(part)
-            if parser.take():
-                return data
-
-
-@pytest.fixture(params=[1, 5, 7])
+@pytest.fixture(params=[1, 5, 7, 8])
 def any_level(node: FakeNode, request) -> None:
     node.store.agree(node.store.agreement._replace(level=request.param))
 
@@ -458,7 +435,8 @@ def test_an_interpreter_gives_its_memory_back_at_once() -> None:
     gc.disable()
     try:
         one = engine.Interpreter(MIB)
-        part = weakref.ref(one._random)
+        one._running.journal = FakeNode()  # compiled classes take no weak references
+        part = weakref.ref(one._running.journal)
         del one
         assert part() is None
     finally:

@@ -1,4 +1,4 @@
-"""Redis' `bit`, `struct` and `math.random` for scripts.
+"""Redis' `bit`, `struct` and `math.random` for scripts at levels 1 to 7.
 
 Each function returns (True, result) or (False, message), so that Python exceptions never reach a
 script.
@@ -10,6 +10,8 @@ import math
 import struct
 from collections.abc import Callable
 from typing import Any, Final
+
+from pyraft_fast._commands.lua.engine import RunningScript
 
 WORD: Final = 2**32 - 1
 RAND_MAX: Final = 2**31 - 1
@@ -215,19 +217,21 @@ STRUCT: Final[dict[str, Callable[..., Any]]] = {
 class Random:
     """`math.random`: the `lrand48` generator, with the same seed on every node."""
 
-    def __init__(self) -> None:
-        self.journal: Any = None  # the running script's; it supplies the seed
-        self.seeded_journal: Any = None  # the journal that `_state` belongs to
+    def __init__(self, running: RunningScript) -> None:
+        self._running = running  # its journal supplies the seed
+        self._seeded_journal: Any = None  # the journal that `_state` belongs to
         self._state = 0
 
     def seed(self, value: float) -> None:
         """`math.randomseed(value)`."""
-        self.seeded_journal, self._state = self.journal, (int(value) & WORD) << 16 | 0x330E
+        self._state = (int(value) & WORD) << 16 | 0x330E
+        self._seeded_journal = self._running.journal
 
     def random(self, *bounds: float) -> float:
         """`math.random([[low,] high])`. Raises ValueError."""
-        if self.seeded_journal is not self.journal:
-            self.seeded_journal, self._state = self.journal, self.journal.seed()
+        if self._seeded_journal is not self._running.journal:
+            self._state = self._running.journal.seed()
+            self._seeded_journal = self._running.journal
         self._state = (self._state * 0x5DEECE66D + 0xB) % 2**48
         share = (self._state >> 17) % RAND_MAX / RAND_MAX
         if not bounds:
