@@ -153,7 +153,7 @@ class CommandSpec:
 
     # A program's commands
     alias_of: str = ""  # the built-in command that it is another name for
-    is_wrapper: bool = False  # `functools.wraps` a built-in handler, and is bound like one
+    is_wrapper: bool = False  # `functools.wraps` a built-in handler; see `as_bound_at`
     is_typed: bool = False  # it takes its arguments one by one; see `handlers.signatures`
     adapts: Callable[..., Any] | None = None  # such a function, which it calls with its words
     machine: str = ""  # the typed machine that it belongs to, whose name counts as its key
@@ -186,6 +186,8 @@ class CommandSpec:
         """Whether it works in the database that its client has selected."""
         if self.source is Source.BUILT_IN:
             return not self.local
+        if self.is_wrapper and self.in_callers_database is None:
+            return not self.local  # for the wrapped function; its `node.data` stays database 0
         return bool(self.in_callers_database)
 
     @property
@@ -367,7 +369,7 @@ def spec_for(
         if own.keys != NO_KEYS:
             fields["keys"] = own.keys
     if not own.machine and declared(inspect.unwrap(function)).name:
-        fields |= {"source": Source.BUILT_IN, "is_wrapper": True}
+        fields["is_wrapper"] = True
     if ours is None and not own.machine and fields.get("keys", NO_KEYS) == NO_KEYS:
         fields["has_any_key"] = True
     return replace(own, **fields)

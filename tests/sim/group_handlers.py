@@ -1,5 +1,8 @@
 """The program of simulated groups. Its handlers reach the data in all ways that a move must see."""
 
+import functools
+
+from pyraft_fast._commands.data import strings
 from pyraft_fast._commands.handlers.signatures import Key, read_handler, write_handler
 
 
@@ -20,9 +23,10 @@ def stock(node, key: Key, *items: str):
     return len(items)
 
 
-@write_handler
-def mark(node, key: Key):
+@functools.wraps(strings.do_getdel)
+def mark(node, words):
     """Changes a record in place, and keeps its count in a key that the call does not name."""
+    key = words[1]
     marks = node.data[key]["marks"][7]
     marks.append(None)
     node.data[f"{{{key}}}:count"] = len(marks)
@@ -34,5 +38,6 @@ def marks(node, key: Key):
     return node.data.get(f"{{{key}}}:count")
 
 
-HANDLERS = {"relay": relay, "stock": stock, "mark": mark, "marks": marks}
+HANDLERS = {"relay": relay, "stock": stock, "marks": marks}
 HANDLERS["borrow"] = [borrow, "we", 3, 0]
+HANDLERS["getdel"] = [mark, "we", 1, 1]  # it looks like the built-in command, which has one key

@@ -43,7 +43,7 @@ COLLECTIONS = {
         ["hget", "n"],
     ),
     "list": (["rpush", *BALLAST], ["rpush", "more"], ["llen"]),
-    "record": (["stock", *BALLAST], ["mark"], ["marks"]),
+    "record": (["stock", *BALLAST], ["getdel"], ["marks"]),
     "zset": (
         ["zadd", *(word for one in BALLAST for word in (0, one))],
         ["zincrby", 1, "n"],

@@ -53,6 +53,7 @@ STORED_ENUMS: Final = 8  # a handler's members of str and int enums are stored a
 FULL_CHECKS: Final = 8  # an entry compares large containers in full; RAFT.REPAIR has PRUNE
 HASHED_REPEATS: Final = 8  # RAFT.ONCE repeats an answer only for the command that got it
 GROUPED_HANDLERS: Final = 8  # the agreement says where a handler's keys are, so groups can run it
+CHECKED_WRAPPERS: Final = 8  # a handler that `functools.wraps` a built-in one is like any other
 PACKED_REPEATS: Final = 8  # RAFT.ONCE keeps a machine's answer for a Python caller as it was packed
 SCRIPT_BUDGETS: Final = 8  # a script's limits grow with the data that it finds; stops are recorded
 NATIVE_LIBRARIES: Final = 8  # `bit` and `struct` are in C; libraries take arguments as in Redis

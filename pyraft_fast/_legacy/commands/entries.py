@@ -21,6 +21,7 @@ from pyraft_fast._commands.state.agreement import (
     unpinned,
 )
 from pyraft_fast._commands.state.repairs import do_repair
+from pyraft_fast._commands.state.rules import CHECKED_WRAPPERS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Handler, Words
@@ -35,8 +36,16 @@ FIRST_LEVELS: Final[list[tuple[Any, int]]] = [
 ]
 
 
+def as_bound_at(spec: CommandSpec, level: int) -> CommandSpec:
+    """Up to level 7, a wrapper of a built-in handler runs without the checks of a program's."""
+    if spec.is_wrapper and level < CHECKED_WRAPPERS:
+        return replace(spec, source=Source.BUILT_IN)
+    return spec
+
+
 def as_replayed(spec: CommandSpec, level: int, offset: int, name: str) -> CommandSpec:
     """The spec at a level of a command that the log has under this name."""
+    spec = as_bound_at(spec, level)
     function = spec.function
     if level < rules.MACHINE_CATALOG and spec.name != name.lower():  # digests cover the name
         spec = replace(spec, name=name.lower())

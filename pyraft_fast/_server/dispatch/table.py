@@ -26,7 +26,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._commands.syntax import ANY, NO_KEYS
 from pyraft_fast._commands.words import Handler, Words
-from pyraft_fast._legacy.commands.entries import as_replayed
+from pyraft_fast._legacy.commands.entries import as_bound_at, as_replayed
 from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
@@ -139,21 +139,26 @@ class DispatchTable:
         if spec is None:
             error = self._versions.elsewhere(worker, name)
             return None if error is None else self._refusing(name, error)
-        if spec.name in self.router.commands and spec.source is Source.BUILT_IN:
-            spec = replace(spec, function=self.router.commands[spec.name], kind=LOCAL)
+        # With groups, the router's version replaces the built-in function, wrapped or not.
+        if spec.name in self.router.commands and (
+            spec.source is Source.BUILT_IN or spec.is_wrapper
+        ):
+            function = self.router.commands[spec.name]
+            spec = replace(spec, function=function, kind=LOCAL, source=Source.BUILT_IN)
         if spec.logged:
             chosen = self._versions.dispatch(worker, spec.name, spec.function)
             if isinstance(chosen, RaftException):
                 return self._refusing(spec.name, chosen)
             if chosen is not spec.function:
                 spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
+        spec = as_bound_at(spec, self._host.store.level)
         spec = confined_for_calls(self.router, spec, worker)
         if (refusal := self._group_refusal(spec)) is not None:
             return self._refusing(spec.name, refusal)
         if offset == NOWHERE and (spec.follows_select or not spec.local):
             return self._refusing(name, nowhere())
         is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
-        if is_unstated and NOWHERE < offset < 0:
+        if is_unstated and not spec.is_wrapper and NOWHERE < offset < 0:
             self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, -offset)
         row = self._for_calls(spec, offset if spec.follows_select else worker)
         self._cache(self._known.setdefault(offset, {}), name, row, version)
@@ -222,7 +227,9 @@ class DispatchTable:
         spec = confined_for_log(self.router, spec, max(0, offset))
         # Digests include the name that is shown.
         shown = name_in(name.lower(), database_at(offset)) if offset < 0 else spec.name
-        has_database = spec.source is Source.BUILT_IN or spec.in_callers_database
+        has_database = (
+            spec.source is Source.BUILT_IN or spec.in_callers_database or spec.follows_select
+        )
         # Its EXEC has commands, which are observed.
         if offset == SYSTEM_OFFSET or (offset < 0 and not has_database):
             run = self._checked(shown, spec, spec.function)
@@ -326,7 +333,8 @@ class DispatchTable:
         name = spec.name if spec.source is Source.HANDLER else None
         if offset < 0:
             selected = store.databases.at(offset)
-            function = in_database(function, self._host, selected)
+            if spec.in_callers_database:
+                function = in_database(function, self._host, selected)
             function = ReadHandler(function, selected.tracker, selected.data, copy_small, name).call
         guarded = ReadHandler(function, store.tracker, store.data, copy_small, name)
         return self.wrap_read(guarded.call)
@@ -340,7 +348,9 @@ class DispatchTable:
         store, function = self._host.store, spec.function
         if offset < 0:
             selected = store.databases.at(offset)
-            function = writing(in_database(function, self._host, selected), selected, spec.name)
+            if spec.in_callers_database:
+                function = in_database(function, self._host, selected)
+            function = writing(function, selected, spec.name)
         # In any database, a handler can reach database 0 through the program's own `node`.
         return writing(function, store, spec.name)
 

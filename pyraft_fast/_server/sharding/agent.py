@@ -18,7 +18,11 @@ from pyraft_fast._server.sharding import mover, shared
 from pyraft_fast._server.sharding.entries import BEGIN
 from pyraft_fast._server.sharding.forwarder import Forwarder
 from pyraft_fast._server.sharding.gossip import Gossip, listing_of, member_id
-from pyraft_fast._server.sharding.handler_checks import check_target, own_handlers
+from pyraft_fast._server.sharding.handler_checks import (
+    check_target,
+    needs_newer_level,
+    own_handlers,
+)
 from pyraft_fast._server.sharding.keys import no_keys
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
@@ -105,7 +109,7 @@ class Agent:
             if is_locked and shared.is_open(self._router.store):
                 self._start("close", partial(self.links.call, FIRST, "close"))
             if replica.is_leading:
-                if self._router.store.level < GROUPED_HANDLERS and own_handlers(replica):
+                if needs_newer_level(replica):
                     replica.want_level(GROUPED_HANDLERS)
                 self._keep_directory(state)
                 self._move_slots(state)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler, layout_of
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.agreement import Meaning, key_of
-from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
+from pyraft_fast._commands.state.rules import CHECKED_WRAPPERS, GROUPED_HANDLERS
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast.errors import TryAgain
@@ -24,6 +24,13 @@ def own_handlers(replica: Replica) -> dict[str, CommandSpec]:
     }
 
 
+def needs_newer_level(replica: Replica) -> bool:
+    """Whether a handler cannot run at the group's level. Wrappers run at any level."""
+    if replica.router.store.level >= GROUPED_HANDLERS:
+        return False
+    return any(not spec.is_wrapper for spec in own_handlers(replica).values())
+
+
 def usable_handlers(replica: Replica) -> UsableHandlers:
     """The handlers that this node's group can run now."""
     usable: UsableHandlers = {}
@@ -38,6 +45,7 @@ def usable_handlers(replica: Replica) -> UsableHandlers:
 
 async def check_target(replica: Replica, links: Links, target: int) -> None:
     """Raise RaftException unless another group has all our handlers. It may be starting."""
+    await _check_wrappers(replica, links, target)
     ours = usable_handlers(replica)
     names = {name for name, spec in own_handlers(replica).items() if layout_of(spec)} | ours.keys()
     if not names:
@@ -54,6 +62,19 @@ async def check_target(replica: Replica, links: Links, target: int) -> None:
                 f"group {target} lacks handler {name!r}, or has another version of it: run the "
                 "same program on all nodes"
             )
+
+
+async def _check_wrappers(replica: Replica, links: Links, target: int) -> None:
+    """Below their level, a move would miss the further keys that wrappers write."""
+    wrappers = [name for name, spec in own_handlers(replica).items() if spec.is_wrapper]
+    if not wrappers:
+        return
+    target_level = await links.call(target, "level", kind=int)
+    if min(replica.router.store.level, target_level) < CHECKED_WRAPPERS:
+        raise TryAgain(
+            f"handler {wrappers[0]!r} needs level {CHECKED_WRAPPERS} before slots can move: finish "
+            "the upgrade of both groups with RAFT.UPGRADE"
+        )
 
 
 def _fits(ours: Meaning | None, theirs: Meaning | None) -> bool:

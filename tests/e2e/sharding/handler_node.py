@@ -2,6 +2,7 @@
 
 import contextlib
 import enum
+import functools
 import threading
 
 from examples.limiter_and_queue import allow, backlog, claim, delay
@@ -89,11 +90,19 @@ def wait_for(node, key: raft.Key, other: str):
     return Wait([other], 30)
 
 
+@functools.wraps(SPECS["getset"].function)
+def counted_getset(node, words):
+    """Counts its calls in the key that the value names."""
+    node.data[words[2]] = node.data.get(words[2], 0) + 1
+    return SPECS["getset"].function(node, words)
+
+
 if __name__ == "__main__":
     threading.Thread(target=threading.Event().wait, daemon=True).start()
     handlers = [allow, backlog, claim, delay, use, show, keep, take, wait_for]
     node = raft.make_default_node(machines=[Quota], handlers=handlers)
     node.worker.handler["charge"] = [charge, "we", 2, 2]
+    node.worker.handler["getset"] = [counted_getset, "we", 2, 2]
     node.data["greeting"] = "hello"
     node.start()
     node.join()

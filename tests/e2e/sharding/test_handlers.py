@@ -77,6 +77,15 @@ def test_a_handler_stays_in_its_slot(made, database):
             client.execute_command("WAIT_FOR", "b", "c")
 
 
+@pytest.mark.parametrize("database", [0, 3])
+def test_a_wrapper_of_a_built_in_command_stays_in_its_slot(made, database):
+    with made[0].client(db=database) as client:
+        with pytest.raises(redis.exceptions.ClusterCrossSlotError):
+            client.getset("{b}:wrapped", "{c}:calls")
+        assert client.getset("{b}:wrapped", "{b}:calls") is None
+    assert made.ask(0, "GETDEL", "{b}:calls") == "1"
+
+
 @pytest.mark.parametrize("size", [0, 3, 12_000])
 def test_a_record_moves_with_its_types_and_its_deadline(made, size):
     with Client(made[0].addr) as client:
