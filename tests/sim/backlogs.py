@@ -1,9 +1,10 @@
-"""Scripts that need more than the base of their budget, beside endless ones."""
+"""Scripts that need more than the base of their budget, beside endless ones and searches."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from pyraft_fast._commands.state.scans import SMALL_CHARS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS
 from tests.sim.kinds import Client, Kind
 
@@ -24,6 +25,27 @@ ENDLESS: Final = """
     redis.call('llen', KEYS[1])
     while true do redis.call('incr', KEYS[2]) for _ = 1, 20000 do end end
 """
+# These results change at level 8. They are stored, so that the simulator compares them between
+# nodes and replays. The long fields do not stay, since snapshots travel in tiny pieces here.
+SEARCH: Final = """
+    local hash, ranks, count = KEYS[1], KEYS[2], tonumber(ARGV[1])
+    local value = ('x'):rep(ARGV[2] / count + 1)
+    for n = 1, count do
+        redis.call('hset', hash, n, value)
+        redis.call('zadd', ranks, n, 'm' .. n)
+    end
+    local cursor, pages, fields = '0', 0, {}
+    repeat
+        local page = redis.call('hscan', hash, cursor, 'count', 1)
+        for at = 1, #page[2], 2 do fields[#fields + 1] = page[2][at] end
+        cursor, pages = page[1], pages + 1
+    until cursor == '0'
+    local removed = redis.call('zremrangebylex', ranks, '[m2', '(m' .. count)
+    local takes_hex = pcall(bit.tobit, '0x1') and 1 or 0
+    redis.call('del', hash, ranks)
+    redis.call('set', KEYS[3], struct.pack('BBBs', pages, removed, takes_hex, table.concat(fields)))
+    return {#fields, pages, removed, takes_hex}
+"""
 
 
 class Backlogs(Kind):
@@ -39,12 +61,22 @@ class Backlogs(Kind):
         client = Client(self.lines)
         while await self.think(0.2):
             base = self.random.randrange(100_000, 200_000)
-            if await client.ask("config", "set", BASE_STEPS, base) != "OK":
+            is_set = await client.ask("config", "set", BASE_STEPS, base) == "OK"
+            await self._search(client, has_level_8=is_set)
+            if not is_set:
                 continue  # for example, below level 8
             answer = await client.ask("eval", ROTATE, 2, self.jobs, self.filled, JOBS)
             self.require("was ended" not in str(answer), "a script finishes its backlog", answer)
             await client.ask("eval", ENDLESS, 2, self.jobs, self.key("rounds"))
             await client.ask("raft.repair", "clear")  # or `status` would stay degraded
+
+    async def _search(self, client: Client, has_level_8: bool) -> None:
+        count = self.random.randint(4, 9)
+        keys = map(self.key, ("long fields", "scored names", "search results"))
+        answer = await client.ask("eval", SEARCH, 3, *keys, count, SMALL_CHARS)
+        self.require("was ended" not in str(answer), "a search fits its budget", answer)
+        if has_level_8 and isinstance(answer, list):
+            self.require(answer == [count, count, count - 2, 1], "searches follow level 8", answer)
 
     def judge(self) -> None:
         if self.filled in self.data():

@@ -6,13 +6,12 @@ acted on such a result would make the nodes diverge.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence, Sized
 from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._commands.data.costs import string_bytes
-from pyraft_fast._commands.state.scans import HASHES, Scans
+from pyraft_fast._commands.state.scans import HASHES, Scans, repeatable_page, whole_order
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import SortedSet, Stream
 from pyraft_fast._commands.words import (
@@ -57,15 +56,13 @@ class ScriptScans(Scans):
     def _step(
         self, name: Any, source: dict[Any, Any], cursor: int, count: int
     ) -> tuple[int, Sequence[Any]]:
-        start = cursor if cursor < HASHES else 0  # larger cursors belong to a single node
-        if start == 0 or name not in self._copies:
-            names, order = self._copies[name] = dict.fromkeys(source), HashOrder()
-            order.read(names, sys.maxsize)
+        if not 0 < cursor < HASHES or name not in self._copies:
+            names = dict.fromkeys(source)
+            self._copies[name] = names, whole_order(names)
             self.steps += ELEMENT_STEPS * len(names)
         names, order = self._copies[name]
-        after, page = order.page(names, start, count) or (0, [])
-        # Names with the same hash come in the order of the dict, which a snapshot may change.
-        return after, sorted((member for member in page if member in source), key=str)
+        after, page = repeatable_page(order, names, cursor, count)
+        return after, [member for member in page if member in source]
 
 
 def memory_usage(context: Context, words: Words) -> int | None:

@@ -13,6 +13,7 @@ gets empty pages until the index is complete.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Hashable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -56,15 +57,21 @@ def _is_long(source: dict[Any, Any]) -> bool:
     return chars > SMALL_CHARS
 
 
-def _page_of_few(source: dict[Any, Any], cursor: int, count: int) -> tuple[int, Sequence[Any]]:
-    """A page from an index that is not kept, so that every node returns the same one."""
+def whole_order(names: dict[Any, Any]) -> HashOrder:
+    """Index all names at once."""
     order = HashOrder()
-    page: tuple[int, Sequence[Any]] | None = None
-    while page is None:
-        if order.read(source, READ_KEYS):
-            page = order.page(source, cursor if cursor < HASHES else 0, count)
-    after, elements = page
-    return after, sorted(elements, key=str)  # those with equal hashes come in the dict's order
+    order.read(names, sys.maxsize)
+    return order
+
+
+def repeatable_page(
+    order: HashOrder, names: dict[Any, Any], cursor: int, count: int
+) -> tuple[int, list[Any]]:
+    """A page that is the same on every node. `names` must be unchanged since `whole_order`."""
+    start = cursor if cursor < HASHES else 0  # larger cursors belong to a single node
+    after, page = order.page(names, start, count) or (0, [])
+    # Names with the same hash come in the order of the dict, which a snapshot may change.
+    return after, sorted(page, key=str)
 
 
 class _CachedIndex:
@@ -104,7 +111,7 @@ class Scans:
         if len(source) > SMALL:
             return self._step(key, source, cursor, count)
         if _is_long(source) and self._store.allows(rules.PAGED_LONG_ELEMENTS):
-            return _page_of_few(source, cursor, count)
+            return repeatable_page(whole_order(source), source, cursor, count)
         return 0, list(value)
 
     def second_passed(self) -> None:
