@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import zlib
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -12,11 +12,8 @@ from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._versions.problems import Problem, read_problem
 from pyraft_fast.machines._versions.schema import Labels, Schema
-
-# An entry stores its problem as text, in which these phrases give the kind.
-FAILED: Final = "its migration failed: "
-NEEDS_OTHER: Final = "was not executed: it calls version"
 
 
 class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -45,15 +42,9 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     texts: dict[str, dict[str, bool]] = {}
     secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
 
-    @property
-    def has_failed(self) -> bool:
-        """Whether its problem is a failure of its own migration."""
-        return self.problem.startswith(FAILED)
-
-    @property
-    def needs_other(self) -> bool:
-        """Whether its migration calls a version that another machine has yet to reach."""
-        return NEEDS_OTHER in self.problem
+    def has(self, kind: Problem) -> bool:
+        """Whether its problem is of this kind."""
+        return kind in read_problem(self.problem)
 
     @property
     def schema_with_removed(self) -> Schema:

@@ -33,12 +33,13 @@ from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._versions.catalog import FAILED, CatalogEntry
+from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.conversion import Converter
-from pyraft_fast.machines._versions.forked import ENDED_EARLY, ForkedJob
+from pyraft_fast.machines._versions.forked import ForkedJob
 from pyraft_fast.machines._versions.lineage import Job, Lineage
 from pyraft_fast.machines._versions.migration import CHUNK_BYTES, ITEMS_MAX, Migration, size_of
+from pyraft_fast.machines._versions.problems import Problem, failure_text
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import step_words
 
@@ -122,7 +123,7 @@ class MigrationDriver:
                 yield from job
             except (CommandError, StorageError, OSError) as error:
                 self._retry_at = loop.time() + RETRY_SECONDS + 10 * (loop.time() - began)
-                problem = f"{FAILED}{error}".encode(errors="replace").decode()[:1000]
+                problem = failure_text(error)
                 if problem != lineage.entry.problem or lineage.entry.is_frozen:
                     self._cluster.host.log_error(f"{lineage.name}: {problem}")
                     yield from self._note(problem=problem, is_frozen=False)
@@ -157,7 +158,7 @@ class MigrationDriver:
         if release is None:
             if entry.complete and self._has_older_class():
                 return self._note(complete=[])  # it may store values without the newer fields
-            if own is not None and not entry.has_failed:
+            if own is not None and not entry.has(Problem.FAILED):
                 for field in sorted(own.recorded_generated(entry) - self._unblocked):
                     return self._unblock(own, field)
         elif not lineage.is_recorded(release):
@@ -165,7 +166,7 @@ class MigrationDriver:
         elif fields := lineage.incomplete(release):
             return self._complete(release, fields[0])
         if following is not None and self.is_shared(following):
-            if (obstacle := self._obstacle()) and not entry.has_failed:
+            if (obstacle := self._obstacle()) and not entry.has(Problem.FAILED):
                 return None if entry.problem == obstacle else self._note(problem=obstacle)
             return self._migrate(Migration(lineage, following))
         return self._note(problem="") if entry.problem else None
@@ -175,12 +176,12 @@ class MigrationDriver:
         for other in self._drivers():
             following = other._lineage.next
             is_due = following is not None and other is not self and other.is_shared(following)
-            if is_due and other._lineage.entry.needs_other == are_later:
+            if is_due and other._lineage.entry.has(Problem.NEEDS_OTHER) == are_later:
                 yield other
 
     def _obstacle(self) -> str:
         for other in self._others():
-            if not other._step and other._lineage.entry.has_failed:
+            if not other._step and other._lineage.entry.has(Problem.FAILED):
                 return f"it waits for the migration of {other._lineage.name}, which has failed"
         return ""
 
@@ -224,7 +225,7 @@ class MigrationDriver:
         pages = fills(release, field)
         what = f"the filling of {lineage.name}.{field}"
         page = NotImplemented
-        if ENDED_EARLY not in lineage.entry.problem:
+        if not lineage.entry.has(Problem.ENDED_EARLY):
             take = partial(next, pages, None)
             while isinstance(page := self._guarded(release, take, what), tuple):
                 yield from self._send_page(release, field, *page)
@@ -301,7 +302,7 @@ class MigrationDriver:
         is_small = migration.is_small
         self.progress = f"rehearsing version {release.version}"
         # The problem is in the catalog, so it outlasts restarts.
-        is_safe = is_small and ENDED_EARLY not in lineage.entry.problem
+        is_safe = is_small and not lineage.entry.has(Problem.ENDED_EARLY)
         rehearse = Migration(lineage, release).rehearse
         fits = self._guarded(release, rehearse) if is_safe else NotImplemented
         if fits is NotImplemented:

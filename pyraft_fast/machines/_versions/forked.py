@@ -14,11 +14,11 @@ from typing import IO, Any, Final, NoReturn
 from pyraft_fast._fork import detach
 from pyraft_fast._forked_child import ForkedChild
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast.errors import CommandError, StorageError
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._versions.problems import ended_early
 
 SECONDS_MAX: Final = 3600
 LENGTH_BYTES: Final = 4
-ENDED_EARLY: Final = "its process ended early"
 
 
 class ForkedJob:
@@ -48,7 +48,7 @@ class ForkedJob:
             if kind == "end":
                 return
             yield value
-        raise StorageError(f"{ENDED_EARLY}, from a crash or for lack of memory or disk space")
+        raise ended_early()
 
     def close(self) -> None:
         """End the child and free the file."""

@@ -18,9 +18,9 @@ from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
-from pyraft_fast.machines._versions.catalog import NEEDS_OTHER
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.first_defaults import FirstDefaults
+from pyraft_fast.machines._versions.problems import needs_other
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import (
     REDECLARE,
@@ -496,10 +496,7 @@ class Lineage:
 
     def other_mismatch(self, wanted: int) -> TryAgain:
         """The error for a command that calls a version of this machine which is not in charge."""
-        return TryAgain(
-            f"'{self.transaction.command}' {NEEDS_OTHER} {wanted} of {self.name}, which has "
-            f"version {self.active}"
-        )
+        return needs_other(self.transaction.command, self.name, wanted, self.active)
 
     def check_writable(self, name: str) -> None:
         """Raise TryAgain while the leader migrates a copy of the state."""
