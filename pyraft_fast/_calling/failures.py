@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast import errors
+from pyraft_fast._refusals import read_refusal
 from pyraft_fast.errors import (
     CommandError,
     ConfigError,
@@ -72,6 +73,9 @@ def failure_of(
     `module` is where the machine that replied is defined. With `is_own_program`, the reply is for
     another worker of the node's program, which must get what the node's own worker would.
     """
+    refusal = read_refusal(reply)
+    if refusal is not None:
+        return refusal
     failed_as = HandlerError if is_own_program else HandlerFailed
     reply, details = read_details(reply, partial(unpack_object, script=module))
     message = str(reply)[len(reply.code) + 1 :]
@@ -98,11 +102,6 @@ def failure_of(
         _restore(error, details)
     add_origin(error)
     return error
-
-
-def is_unknown_command(error: BaseException, name: str) -> bool:
-    """Whether a node lacks this command. As in Redis, that reply has no code of its own."""
-    return type(error) is CommandError and str(error).startswith(f"unknown command '{name}'")
 
 
 def _restore(error: RaftException, details: Details) -> None:

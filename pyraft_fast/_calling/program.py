@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._calling import objects
 from pyraft_fast._calling.answers import decode_answer
-from pyraft_fast._calling.failures import OURS, failure_of, is_unknown_command
+from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._calling.methods import MachineCalls, OrderedSender
 from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
 from pyraft_fast._calling.pending import PendingCall, Sender
@@ -23,6 +23,7 @@ from pyraft_fast._calling.worker_frames import CALL, REQUEST, write_call
 from pyraft_fast._commands.data.once import END
 from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
 from pyraft_fast._limits import CALLS_MAX
+from pyraft_fast._refusals import UnknownCommand
 from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
@@ -94,7 +95,8 @@ class ProgramCall(PendingCall):
         self, error: BaseException, is_lost: bool = False, has_no_node: bool = False
     ) -> None:
         """See `PendingCall`."""
-        if not self.operation.is_plain and is_unknown_command(error, self.cmd[0]):
+        is_unknown = isinstance(error, UnknownCommand) and error.name == self.cmd[0]
+        if is_unknown and not self.operation.is_plain:
             error = TryAgain(str(error))  # the node belongs to a worker with another release
         PendingCall.failed(self, error, is_lost, has_no_node)
 

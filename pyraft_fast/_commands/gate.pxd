@@ -46,11 +46,15 @@ cdef class Gate:
     cdef public bint loading
     cdef public bint is_full
     cdef public bint is_making_room
+    cdef public bint is_eviction_late
     cdef public double paused_until
     cdef public bint pauses_all
 
     @cython.locals(route=Route, is_served=bint)
     cpdef admit(self, Caller caller, Signature command, words)
+    cdef _check_permission(self, Caller caller, Signature command, words)
+    cdef _check_availability(self, Caller caller, Signature command, words)
+    cdef _check_memory_and_arguments(self, Caller caller, Signature command, words)
     @cython.locals(command=Signature)
     cdef _admit_wrapped(self, Caller caller, Signature wrapper, words)
     cpdef unavailable(self)

@@ -17,6 +17,7 @@ from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._native._routing import Route
+from pyraft_fast._refusals import UnknownCommand
 from pyraft_fast.errors import (
     SURELY_NOT,
     Ask,
@@ -100,7 +101,12 @@ class Caller:
 
     def malformed(self, command: Signature | None, words: Words) -> RaftException:
         """The error for an unknown command, or for the wrong number of words."""
-        return unknown_command(words or [""]) if command is None else arity_error(command.name)
+        if command is not None:
+            return arity_error(command.name)
+        error = unknown_command(words or [""])
+        if self.is_nested or not words:  # a handler must see the same class in every release
+            return error
+        return UnknownCommand(str(error), str(words[0]))
 
     def denial(self, command: Signature, words: Words) -> RaftException | None:
         """The error for a command that a restricted caller may not run."""
@@ -142,6 +148,7 @@ class Gate:
         self.loading = False  # the data are incomplete
         self.is_full = False  # `maxmemory` is reached
         self.is_making_room = False  # it is reached, but the leader is evicting keys
+        self.is_eviction_late = False  # a write has waited for that in vain
         self.paused_until = 0.0  # by CLIENT PAUSE
         self.pauses_all = False  # CLIENT PAUSE holds reads as well as writes
 
@@ -156,20 +163,15 @@ class Gate:
                 return verdict
         if not caller.is_authenticated and (command is None or not command.before_auth):
             return NoAuth("Authentication required.")
+        # Most commands need none of the steps, so each is called only if it could object.
         if command is None or not command.least <= len(words) <= command.most:
-            if command is None and self.router is not None and caller.is_client:
-                return self.router.unknown(words) or caller.malformed(command, words)
-            return caller.malformed(command, words)
-        if command.refusal is not None:
-            return command.refusal
-        if command.is_internal and caller.is_client:
-            return NoPerm(f"'{command.name}' is internal: only the node's own program may call it")
-        if command.unwrap is not None:
-            return self._admit_wrapped(caller, command, words)
-        if caller.is_restricted:
-            verdict = caller.denial(command, words)
+            return self._malformed(caller, command, words)
+        if command.refusal is not None or command.is_internal or caller.is_restricted:
+            verdict = self._check_permission(caller, command, words)
             if verdict is not None:
                 return verdict
+        if command.unwrap is not None:
+            return self._admit_wrapped(caller, command, words)
         if self.router is not None:
             route = command.route
             if caller.is_nested:
@@ -186,19 +188,49 @@ class Gate:
         # and node 1 did not, their data would differ. So one node's state counts only below.
         if caller.is_nested:
             return None
-        if not caller.is_queueing:  # EXEC brings each command here again
-            if command.write or command.read or command.needs_data:
-                if self.closed is not None:
-                    return self.closed
-                if self.loading:
-                    return self.wait(caller, still_loading(), caller.wait_seconds)
-            if self.paused_until and self._is_paused(caller, command, words):
-                return WAIT
-        if self.is_full and not caller.is_resuming:
+        if self.closed is not None or self.loading or self.paused_until:
+            verdict = self._check_availability(caller, command, words)
+            if verdict is not None:
+                return verdict
+        if (self.is_full or command.prepare is not None) and not caller.is_resuming:
+            return self._check_memory_and_arguments(caller, command, words)
+        return None
+
+    def _malformed(self, caller: Caller, command: Signature | None, words: Words) -> Verdict:
+        if command is None and self.router is not None and caller.is_client:
+            return self.router.unknown(words) or caller.malformed(command, words)
+        return caller.malformed(command, words)
+
+    def _check_permission(self, caller: Caller, command: Signature, words: Words) -> Verdict:
+        if command.refusal is not None:
+            return command.refusal
+        if command.is_internal and caller.is_client:
+            return NoPerm(f"'{command.name}' is internal: only the node's own program may call it")
+        if caller.is_restricted and command.unwrap is None:  # only the inner command needs it
+            return caller.denial(command, words)
+        return None
+
+    def _check_availability(self, caller: Caller, command: Signature, words: Words) -> Verdict:
+        if caller.is_queueing:  # EXEC brings each command here again
+            return None
+        if command.write or command.read or command.needs_data:
+            if self.closed is not None:
+                return self.closed
+            if self.loading:
+                return self.wait(caller, still_loading(), caller.wait_seconds)
+        if self.paused_until and self._is_paused(caller, command, words):
+            return WAIT
+        return None
+
+    def _check_memory_and_arguments(
+        self, caller: Caller, command: Signature, words: Words
+    ) -> Verdict:
+        """The last step, which a command takes only before its first run."""
+        if self.is_full:
             verdict = self._check_memory(caller, command, words)
             if verdict is not None:
                 return verdict
-        if command.prepare is None or caller.is_queueing or caller.is_resuming:
+        if command.prepare is None or caller.is_queueing:
             return None
         if command.prepare_if is None or command.prepare_if(words):
             return _prepare(command, words)
@@ -211,6 +243,7 @@ class Gate:
                 return None
             if self.wait(caller, out_of_memory(), EVICTION_WAIT_SECONDS) is WAIT:
                 return WAIT
+            self.is_eviction_late = True
         return out_of_memory() if _may_grow(command, words) else None
 
     def _admit_wrapped(self, caller: Caller, wrapper: Any, words: Any) -> Verdict:
@@ -232,18 +265,14 @@ class Gate:
     def _admit_probe(self, caller: Caller, wrapper: Any, words: Any) -> Verdict:
         """With the deadline 0, RAFT.ONCE only asks for the answer to an earlier attempt.
 
-        The write cannot run, so memory and arguments do not matter. No refusal may pass for that
-        answer: "unknown command" from this node says nothing about an attempt on another.
+        No refusal may pass for that answer: "unknown command" from this node says nothing about an
+        attempt on another.
         """
-        was_resuming = caller.is_resuming
-        caller.is_resuming = True
         try:
             command, inner = wrapper.unwrap(words)
-            verdict = self.admit(caller, command, inner)
+            verdict = self._check_probed(caller, command, inner)
         except RaftException as error:
             verdict = error
-        finally:
-            caller.is_resuming = was_resuming
         if verdict is WAIT or isinstance(verdict, (*SURELY_NOT, Moved, Ask)):
             return verdict
         if verdict is not None:
@@ -253,6 +282,15 @@ class Gate:
             blanks = [""] * (len(inner) - 1)
             replace_inner(words, [inner[0], *blanks])
         return None
+
+    def _check_probed(self, caller: Caller, command: Signature | None, words: Words) -> Verdict:
+        """The write cannot run, so memory and arguments do not matter. The log checks its slot."""
+        if command is None or not command.least <= len(words) <= command.most:
+            return self._malformed(caller, command, words)
+        verdict = self._check_permission(caller, command, words)
+        if verdict is not None:
+            return verdict
+        return self._check_availability(caller, command, words)
 
     @property
     def mode(self) -> str:

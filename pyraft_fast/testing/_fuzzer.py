@@ -12,6 +12,7 @@ from hypothesis import HealthCheck, Phase, Verbosity, find, given, seed, setting
 from hypothesis import strategies as st
 from hypothesis.errors import NoSuchExample, Unsatisfiable
 
+from pyraft_fast._refusals import UnknownCommand
 from pyraft_fast.errors import CommandError, HandlerError, RaftException
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
@@ -175,7 +176,7 @@ def _try(run: Callable[[], Any], raises: tuple[type[BaseException], ...]) -> Any
             raise
     except RaftException as error:
         # We raise a plain CommandError about a mistake in the program.
-        if type(error) is CommandError and not isinstance(error, raises):
+        if type(error) in (CommandError, UnknownCommand) and not isinstance(error, raises):
             raise
     return None
 

@@ -21,11 +21,12 @@ from weakref import WeakSet
 from pyraft_fast._limits import FILES_FREE
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._platform import NO_SIGPIPE, TCP_KEEPIDLE
+from pyraft_fast._refusals import TooManyClients
 
 logger = get_logger(__name__)
 
 ACCEPTED_MAX: Final = 64  # in one turn of the loop
-REFUSAL: Final = b"-ERR max number of clients reached\r\n"
+REFUSAL: Final = f"-{TooManyClients().wire()}\r\n".encode()
 KEEPALIVE_SECONDS: Final = 300  # of silence before TCP probes a client
 PAUSE_SECONDS: Final = 0.2  # after running out of descriptors
 # These errors concern only one queued connection, so we go on to the next. See accept(2).

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import CLIENTS_MAX, OUTPUT_BYTES_MAX, SUBSCRIBER_BYTES_MAX
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._refusals import TooManyClients
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.buffer_limits import BufferLimits
@@ -19,7 +20,7 @@ from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast.errors import CommandError, RaftException, TryAgain, Uncertain
+from pyraft_fast.errors import RaftException, TryAgain, Uncertain
 
 if TYPE_CHECKING:
     from pyraft_fast._server.clients.connection import Connection
@@ -133,7 +134,7 @@ class Front:
         """Add a new client, or return the error to close it with."""
         if len(self.clients) >= self.clients_max:
             self.count_refusal()
-            return CommandError("max number of clients reached")
+            return TooManyClients()
         self.stats.connections += 1
         self._ids += 1
         connection.id = self._ids

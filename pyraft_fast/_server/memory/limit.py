@@ -41,6 +41,15 @@ HANDOVER_SECONDS_MAX: Final = 30.0  # for a node with room to take over from one
 # A node that stays full for longer is not just waiting for the leader's evictions.
 BURST_SECONDS_MAX: Final = 3.0
 WARN_AGAIN_SECONDS: Final = 600.0
+FULL_LEADER: Final = "writes that may need more memory are refused on all nodes"
+FULL_FOLLOWER: Final = (
+    "writes of its own clients are refused, but it still has to apply those of other nodes. "
+    "Delete data, or raise maxmemory; it should be the same on all nodes"
+)
+LATE_EVICTION: Final = (
+    "writes are refused, because the leader's evictions have not made room in time. Delete data, "
+    "or raise maxmemory on all nodes"
+)
 
 
 class MemoryOwner(Protocol):
@@ -158,7 +167,11 @@ class Memory:
         gate.is_making_room = has_candidates if leader.is_full else is_burst
         self._proposer.is_out_of_memory = gate.is_full and level >= rules.SCRIPTS_WHEN_FULL
         if is_full and not gate.is_making_room:
-            self._warn(share)
+            self._warn(share, FULL_LEADER if self._leads else FULL_FOLLOWER)
+        elif gate.is_eviction_late:
+            self._warn(share, LATE_EVICTION)
+        if not gate.is_making_room:
+            gate.is_eviction_late = False
 
     def _leaders_fill(self) -> MemoryStatus:
         if self._leads:
@@ -166,20 +179,13 @@ class Memory:
         fill, _ = self._versions.peers.fills().get(self._leader, (MemoryStatus(), 0.0))
         return fill
 
-    def _warn(self, share: float) -> None:
-        """Warn that this node is full, at most once every ten minutes."""
+    def _warn(self, share: float, consequence: str) -> None:
+        """Warn that writes are refused, at most once every ten minutes."""
         used = f"this node uses {self.used_bytes // MIB:,} MB, {share:.0%} of its maxmemory"
-        if self._leads:
-            more = "writes that may need more memory are refused on all nodes"
-        else:
-            more = (
-                "writes of its own clients are refused, but it still has to apply those of other "
-                "nodes. Delete data, or raise maxmemory; it should be the same on all nodes"
-            )
         now = self._loop.time()
-        if now - self._warned_at.get(more, -WARN_AGAIN_SECONDS) >= WARN_AGAIN_SECONDS:
-            self._warned_at[more] = now
-            self._host.log_warn(f"{used}: {more}")
+        if now - self._warned_at.get(consequence, -WARN_AGAIN_SECONDS) >= WARN_AGAIN_SECONDS:
+            self._warned_at[consequence] = now
+            self._host.log_warn(f"{used}: {consequence}")
 
     # Evicting
 

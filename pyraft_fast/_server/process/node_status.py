@@ -93,7 +93,7 @@ def _writes_refused(service: NodeService) -> str:
     gate, fill = service.front.gate, service.shard.memory.fill
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
-    if gate.is_full and not gate.is_making_room:
+    if gate.is_full and (gate.is_eviction_late or not gate.is_making_room):
         whose = "its" if fill.is_full else "the leader's"
         return f"{whose} memory has reached maxmemory; delete keys, or raise that limit"
     if gate.paused_until > gate.clock():

@@ -10,7 +10,7 @@ from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.info import is_down
 from pyraft_fast._commands.state.script_limits import base_steps
 from pyraft_fast._limits import MEMBERS_MAX
-from pyraft_fast._server.sharding.links import NOT_LISTED, Links
+from pyraft_fast._server.sharding.links import Links, Unlisted
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.state import FIRST, GroupMember, Listing
 from pyraft_fast._server.sharding.topology import Report
@@ -84,14 +84,15 @@ class Gossip:
                     group, "report", kind=Report, seconds=ANSWER_SECONDS
                 )
             except RaftException as error:
+                is_unlisted = isinstance(error, Unlisted)
                 if replica.loop.time() - received_at < DOWN_SECONDS:
                     pause = HURRIED_SECONDS
                 elif group not in topology.lost and group in topology.reports:
                     topology.lost.add(group)
                     topology.reports[group].is_serving = False
-                    if NOT_LISTED not in str(error):
+                    if not is_unlisted:
                         replica.host.log_warn(f"lost contact with {error}")
-                is_refused = group == FIRST and group in topology.lost and NOT_LISTED in str(error)
+                is_refused = group == FIRST and group in topology.lost and is_unlisted
                 if is_refused and not topology.is_removed:
                     topology.is_removed = True
                     replica.host.log_warn(

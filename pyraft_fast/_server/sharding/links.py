@@ -16,6 +16,7 @@ from pyraft_fast._commands.words import raw
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._resp import encode_command
+from pyraft_fast._refusals import NotListed, TooManyClients, UnknownCommand
 from pyraft_fast._server.sharding.codec import decode, encode
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.state import FIRST, Claim
@@ -36,17 +37,28 @@ WATCH_SECONDS: Final = 0.1
 ANNOUNCE_SECONDS: Final = 0.05  # part of a move's pause, so a hung node must not hold it up
 SIBLINGS_SECONDS: Final = 30.0  # for the other groups on a recovered machine to start
 IDLE_LINES_MAX: Final = 4  # per address
-NOT_LISTED: Final = "the calling group is not in this node's directory"
 NOT_REPEATED: Final = frozenset({"change", "write"})  # all other verbs are idempotent
+
+
+class Unlisted(ClusterDown):
+    """No member has served a call, and one has answered with `NotListed`."""
+
+
+def _failure_class(error: RaftException) -> type[RaftException]:
+    """The class of a whole call's failure, given that of one attempt."""
+    if isinstance(error, Uncertain):
+        return Uncertain
+    return Unlisted if isinstance(error, NotListed) else ClusterDown
 
 
 async def _ask(line: AsyncLine, *words: object) -> bytes:
     reply = await line.ask(encode_command(["RAFT.LINK", *words]))[0]
     if not isinstance(reply, ReplyError):
         return raw(str(reply))
-    if str(reply).startswith(("ERR unknown command", "ERR max number of clients")):
+    error = failure_of(reply, OURS)
+    if isinstance(error, (UnknownCommand, TooManyClients)):
         raise ClusterDown(str(reply)[:100])  # about this node, not about the call
-    raise failure_of(reply, OURS)
+    raise error
 
 
 class Links:
@@ -87,9 +99,8 @@ class Links:
                 raise
             except RaftException as error:
                 self._failed.setdefault(group, {})[address] = self._replica.loop.time()
-                if not isinstance(failure, Uncertain) and NOT_LISTED not in str(failure):
-                    failure_class = Uncertain if isinstance(error, Uncertain) else ClusterDown
-                    failure = failure_class(f"group {group} at {address}: {error}")
+                if not isinstance(failure, (Uncertain, Unlisted)):
+                    failure = _failure_class(error)(f"group {group} at {address}: {error}")
                 if isinstance(error, Uncertain) and verb in NOT_REPEATED:
                     break
         raise failure

@@ -8,13 +8,14 @@ from pyraft_fast._commands.acl.commands import AclAdmin
 from pyraft_fast._commands.admin.shutdown import objection
 from pyraft_fast._commands.state.script_limits import base_steps
 from pyraft_fast._native._entry import unpackb
+from pyraft_fast._refusals import NotListed
 from pyraft_fast._server.sharding import shared
 from pyraft_fast._server.sharding.chunks import Chunk
 from pyraft_fast._server.sharding.codec import encode, invoke
 from pyraft_fast._server.sharding.entries import PUBLISH
 from pyraft_fast._server.sharding.gossip import Gossip
 from pyraft_fast._server.sharding.handler_checks import UsableHandlers, usable_handlers
-from pyraft_fast._server.sharding.links import NOT_LISTED, Links
+from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.moves import can_import
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.shared import SharedState
@@ -42,7 +43,7 @@ class GroupRequest:
             if receiver != state.token:
                 raise TryAgain("this node belongs to another group or cluster")
             if all(group.token != self._sender for group in state.directory.groups.values()):
-                raise TryAgain(NOT_LISTED)
+                raise NotListed
         if verb not in ("objection", "readiness", "load_users"):
             self._check_current()
         return encode(await invoke(self, verb, arguments))

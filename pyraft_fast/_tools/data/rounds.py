@@ -18,7 +18,7 @@ from pyraft_fast._rdb.payload import CHECK_BYTES, FOOTER_BYTES, restore_librarie
 from pyraft_fast._tools.data.deadlines import GONE, Deadlines
 from pyraft_fast._tools.data.source import ImportSource
 from pyraft_fast._tools.data.target import FUNCTIONS, SCAN_COUNT, STAGING_SUFFIX, ImportTarget
-from pyraft_fast.errors import CommandError, ReplyError
+from pyraft_fast.errors import CommandError, Moved, ReplyError
 
 ASKED_MAX: Final = 500  # keys per pipeline
 ASKED_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
@@ -223,7 +223,7 @@ def _library_names(payload: bytes) -> set[str]:
 
 def _is_elsewhere(answer: Any) -> bool:
     """Whether the source says that another master of its cluster has the key's slot."""
-    return isinstance(answer, ReplyError) and str(answer).startswith("MOVED ")
+    return isinstance(answer, ReplyError) and answer.code == Moved.code
 
 
 def _text(data: Any) -> str:

@@ -8,7 +8,7 @@ from typing import Any, Final
 from pyraft_fast._native._resp import ReplyParser, encode_command
 from pyraft_fast.client._addresses import ParsedAddresses, read_members
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.errors import ConfigError, ReplyError, StorageError
+from pyraft_fast.errors import ConfigError, NoAuth, ReplyError, StorageError
 
 SCHEMES: Final = {"redis": "redis", "valkey": "redis", "rediss": "rediss", "valkeys": "rediss"}
 PASSWORD_VARIABLE: Final = "PYRAFT_FAST_SOURCE_PASSWORD"
@@ -62,7 +62,7 @@ class ImportSource:
     def ask(self, *words: Any) -> Any:
         """Run one command and return its reply. Raises ReplyError for an error reply."""
         (reply,) = self.ask_all([words])
-        if isinstance(reply, ReplyError) and str(reply).startswith("NOAUTH"):
+        if isinstance(reply, ReplyError) and reply.code == NoAuth.code:
             raise ReplyError(
                 f"{self.place} requires a password: set {PASSWORD_VARIABLE}, or use "
                 "--source-password-file"

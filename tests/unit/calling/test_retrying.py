@@ -19,9 +19,9 @@ import pytest
 
 from pyraft_fast import Future, Machine, Node, read, write
 from pyraft_fast._calling import pending, timers
+from pyraft_fast._commands.gate import Caller
 from pyraft_fast.errors import (
     ClusterDown,
-    CommandError,
     ConfigError,
     TryAgain,
     Unavailable,
@@ -145,7 +145,7 @@ def test_no_disk_is_reported_as_stuck_while_time_passes(cluster: Cluster, caplog
 def test_a_command_that_the_owner_of_the_node_lacks_is_tried_again(cluster: Cluster) -> None:
     submit, errors = (
         cluster.node.engine.submit_here,
-        [CommandError("unknown command 'counter.up@1'")],
+        [Caller().malformed(None, ["counter.up@1"])],
     )
 
     def refusing(words: Any, *options: Any) -> Future:

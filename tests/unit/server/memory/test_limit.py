@@ -160,6 +160,26 @@ def test_a_write_waits_while_there_are_keys_to_evict(
         assert client.ask(lower, *lines)[-1] == answer
 
 
+def test_a_full_cache_warns_only_once_a_write_has_waited_in_vain(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    warnings: list[str] = []
+    fill(node, 3000)
+    monkeypatch.setattr(node, "log_warn", warnings.append)
+    monkeypatch.setattr(Evictor, "remove", lambda *_: False)
+    monkeypatch.setattr("pyraft_fast._commands.gate.EVICTION_WAIT_SECONDS", 0.05)
+    with node.client() as client:
+        client.ask("CONFIG SET maxmemory-policy allkeys-lru", "CONFIG SET maxmemory 20mb")
+        eventually(lambda: node.command_gate.is_making_room)
+        assert not warnings and not node.engine.info()["writes_refused"]
+        assert client.ask("SET a 1") == OOM
+        eventually(lambda: any("have not made room" in line for line in warnings))
+        eventually(lambda: "its memory has reached" in node.engine.info()["writes_refused"])
+        assert client.ask("CONFIG SET maxmemory 100mb", "SET a 1") == ["OK", "OK"]
+        client.ask("CONFIG SET maxmemory 20mb")
+        eventually(lambda: not node.engine.info()["writes_refused"])
+
+
 def test_a_limit_below_what_is_used_removes_all_and_then_refuses(
     node: FakeNode, usage: Usage
 ) -> None:
