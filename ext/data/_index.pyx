@@ -12,6 +12,7 @@ cimport cython
 from cpython.bytearray cimport PyByteArray_Resize
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.datetime cimport timedelta_days, timedelta_microseconds, timedelta_seconds
+from cpython.long cimport PyLong_AsLongLongAndOverflow
 from cpython.unicode cimport PyUnicode_AsEncodedString, PyUnicode_DecodeUTF8
 from libc.math cimport INFINITY, fabs
 from libc.stdint cimport uint32_t, uint64_t
@@ -23,6 +24,10 @@ from decimal import Context, Decimal
 from enum import Enum
 from uuid import UUID
 
+cdef extern from "entry_bytes.h":
+    void put_le(unsigned char *at, uint64_t value, int width)
+    uint64_t swap_bytes "__builtin_bswap64"(uint64_t value)
+
 cdef enum:
     NONE = 0x08
     NUMBER = 0x10
@@ -31,6 +36,7 @@ cdef enum:
     DATE = 0x40
     DURATION = 0x50
     TIME = 0x60
+    NUMBER_BYTES = 10  # in the sort key of a number that a float equals
     PAGE_BYTES = 1536  # a page is copied for each change, and searched from its start
     LONG_NAME = 255  # in place of a length; the four bytes before it have the real one
 
@@ -40,21 +46,37 @@ cdef object NAIVE_EPOCH = datetime(1970, 1, 1), EPOCH = NAIVE_EPOCH.replace(tzin
 cdef bytes INVERTED = bytes(range(255, -1, -1))
 
 
+cdef inline void put_float(unsigned char *key, unsigned char kind, double number) noexcept:
+    cdef uint64_t bits
+    memcpy(&bits, &number, 8)
+    key[0] = kind
+    put_le(key + 1, swap_bytes(~bits if bits >> 63 else bits | (<uint64_t>1 << 63)), 8)
+    key[9] = 1
+
+
+cdef inline bint put_small_int(unsigned char *key, unsigned char kind, value) except -1:
+    """Write the sort key of an int below 2**53. Returns False for any other value."""
+    cdef int overflow = 0
+    if type(value) is not int:
+        return False
+    cdef long long number = PyLong_AsLongLongAndOverflow(value, &overflow)
+    if overflow or not -(1LL << 53) < number < 1LL << 53:
+        return False
+    put_float(key, kind, number)
+    return True
+
+
 cdef bytes number_key(unsigned char kind, value):
     """The nearest float in sortable form, and then whatever that leaves open."""
     cdef unsigned char key[10]
-    cdef uint64_t bits
     cdef double near
-    cdef int at
+    if put_small_int(key, kind, value):
+        return (<char *>key)[:10]
     try:
         near = float(value) + 0.0  # -0.0 becomes 0.0
     except OverflowError:
         near = INFINITY if value > 0 else -INFINITY
-    memcpy(&bits, &near, 8)
-    bits = ~bits if bits >> 63 else bits | (<uint64_t>1 << 63)
-    key[0], key[9] = kind, 1
-    for at in range(8):
-        key[8 - at] = (bits >> (8 * at)) & 0xFF
+    put_float(key, kind, near)
     if 9007199254740992.0 <= fabs(near) < INFINITY:  # from 2**53 on: 2**60 + 5 is 2**60, and then 5
         whole = int(near)
         rest = subtract(value, whole) if isinstance(value, Decimal) else int(value) - whole
@@ -68,6 +90,10 @@ cdef bytes number_key(unsigned char kind, value):
     digits = bytes([digit + 1 for digit in exact.as_tuple().digits]).rstrip(b"\1")
     rest = (exact.adjusted() + 2**63).to_bytes(8, "big") + digits + b"\0"
     return (<char *>key)[:10] + (rest.translate(INVERTED) if exact < 0 else rest)
+
+
+cdef inline bytes utf8_of(text):
+    return PyUnicode_AsEncodedString(text, NULL, "surrogatepass")  # NULL spares parsing "utf-8"
 
 
 cdef bytes bytes_key(unsigned char kind, bytes data):
@@ -97,8 +123,10 @@ cdef list each_part(function, parts):
 
 cpdef comparable(value):
     """Enums are ordered by value. Times without a zone count as UTC, so that all compare."""
-    if type(value) is int:
+    if type(value) is int or type(value) is str:
         return value
+    if type(value) is tuple:
+        return tuple(each_part(comparable, value))
     if isinstance(value, datetime):
         return value - (NAIVE_EPOCH if value.tzinfo is None else EPOCH)
     if isinstance(value, UUID):
@@ -109,7 +137,7 @@ cpdef comparable(value):
         return value.value
     if isinstance(value, bytearray):
         return bytes(value)
-    if isinstance(value, tuple):  # a key of the table
+    if isinstance(value, tuple):  # a named one
         return tuple(each_part(comparable, value))
     if isinstance(value, Decimal):  # comparing a signaling NaN raises
         return None if value.is_nan() else value
@@ -122,7 +150,7 @@ cpdef bytes sort_key(value):
     if type(value) is int or isinstance(value, (int, float)):
         return number_key(NUMBER, value)
     if isinstance(value, str):
-        return bytes_key(TEXT, PyUnicode_AsEncodedString(value, "utf-8", "surrogatepass"))
+        return bytes_key(TEXT, utf8_of(value))
     if isinstance(value, timedelta):
         seconds = timedelta_days(value) * 86400LL + timedelta_seconds(value)
         return number_key(DURATION, <object>seconds * 1000000 + timedelta_microseconds(value))
@@ -142,18 +170,38 @@ cpdef bytes sort_key(value):
     raise TypeError(f"a {type(value).__name__} has no place in an index")
 
 
-def entry_end(bytes key not None, str name not None, /):
+cpdef bytes key_order(key):
+    """The sort key of a table's key. Raises TypeError or ValueError if it has no order."""
+    cdef unsigned char *at
+    if type(key) is not tuple:
+        return sort_key(comparable(key))
+    cdef bytes order = PyBytes_FromStringAndSize(NULL, NUMBER_BYTES * len(<tuple>key))
+    at = <unsigned char *>PyBytes_AS_STRING(order)
+    for part in <tuple>key:
+        if not put_small_int(at, NUMBER, part):
+            return sort_key(comparable(key))
+        at += NUMBER_BYTES
+    return order
+
+
+cpdef bytes entry_end(bytes key, str name):
     """The part of an item's entries that follows the fields. `key` is the sort key of its key."""
-    cdef bytes text = PyUnicode_AsEncodedString(name, "utf-8", "surrogatepass")
+    cdef bytes text = utf8_of(name)
     cdef Py_ssize_t size = len(text)
-    cdef unsigned char end[6]
     cdef uint32_t length = size
+    cdef Py_ssize_t tail_size = 2 if size < LONG_NAME else 6
+    cdef bytes end = PyBytes_FromStringAndSize(NULL, len(key) + size + tail_size)
+    cdef unsigned char *to = <unsigned char *>PyBytes_AS_STRING(end)
+    memcpy(to, PyBytes_AS_STRING(key), len(key))
+    memcpy(to + len(key), PyBytes_AS_STRING(text), size)
+    to += len(key) + size
+    to[0] = 0
     if size < LONG_NAME:
-        end[0], end[1] = 0, size
-        return b"".join((key, text, (<char *>end)[:2]))
-    end[0], end[5] = 0, LONG_NAME
-    memcpy(end + 1, &length, 4)
-    return b"".join((key, text, (<char *>end)[:6]))
+        to[1] = size
+    else:
+        memcpy(to + 1, &length, 4)
+        to[5] = LONG_NAME
+    return end
 
 
 cpdef str name_in(bytes entry):

@@ -61,6 +61,13 @@ def new_object(cls, dict fields not None, /):
     return made
 
 
+def new_object_with(cls, dict fields not None, /):
+    """An instance that takes over a dict as its `__dict__`. Its class has no built-in base."""
+    made = PyType_GenericAlloc(<PyTypeObject *>cls, 0)
+    PyObject_GenericSetDict(made, fields, NULL)
+    return made
+
+
 @cython.final
 cdef class ModelMaker:
     """Makes the instances of a pydantic model, which has fields with these names."""

@@ -315,6 +315,14 @@ cdef int pack_dict(Out* out, dict entries, int depth) except -1:
     return 0
 
 
+cdef int put_argument(Out* out, bytes data) except -1:
+    """Append the bytes of a `PackedArgument`."""
+    reserve(out, len(data))
+    memcpy(out.data + out.used, PyBytes_AS_STRING(data), <size_t> len(data))
+    out.used += len(data)
+    return 0
+
+
 cdef str name_of(object value):
     return type(value).__name__
 
@@ -344,6 +352,8 @@ cdef int pack(Out* out, object value, int depth) except -1:
         return pack_dict(out, value if kind == &PyDict_Type else dict(value), depth)
     if PyUnicode_Check(value):
         return pack_text(out, value, depth)
+    if getattr(type(value), "__raft_packed__", False) is True:
+        return put_argument(out, value.data)
     items = as_list(value)
     if items is not None:
         return pack_sequence(out, items, depth)

@@ -21,7 +21,7 @@ from pyraft_fast.machines._values.plain import to_json
 from pyraft_fast.machines._values.value_type import PREPARED
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._failures import with_details
-from pyraft_fast.protocol._plain import pack_plain, unpack_plain
+from pyraft_fast.protocol._plain import PackedArgument, pack_plain, unpack_words
 from pyraft_fast.protocol._tracing import checked_trace
 from pyraft_fast.protocol.replies import NO_REPLY
 
@@ -40,7 +40,7 @@ def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
     if row.whole.spec.source is not MACHINE:  # other commands rely on getting text
         raise CommandError("this connection carries only calls to machines")
     try:
-        arguments = unpack_plain(raw(packed))
+        arguments = unpack_words(raw(packed), 1)
     except (TypeError, ValueError, RecursionError) as error:
         raise CommandError(f"the arguments are not valid msgpack: {error}") from None
     if type(arguments) is not list or len(arguments) > ARGC_MAX:
@@ -77,6 +77,6 @@ def as_text(word: Any) -> str:
     if type(word) is bytes:
         return text(word)
     try:
-        return to_json(word)
+        return to_json(word.unpack() if type(word) is PackedArgument else word)
     except Exception:  # a worker's command may hold the program's own objects
         return ""

@@ -18,14 +18,14 @@ From the node, in any order:
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.machine_call import REMOTE, MachineCall, machine_call, trace_of
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import packb
 from pyraft_fast.protocol._answers import PackedAnswer
-from pyraft_fast.protocol._plain import Traced, unpack_plain
+from pyraft_fast.protocol._plain import Traced, unpack_plain, unpack_words
 from pyraft_fast.protocol._tracing import checked_trace
 
 CALL, REQUEST, INTEREST, PLAIN, OBJECTS, RESP, ERROR, LEAVING = range(8)
@@ -50,6 +50,11 @@ def read_call(words: list[Any]) -> MachineCall:
     if type(head) is Traced:
         return machine_call([head.name, *words[1:]], REMOTE, checked_trace(head.traceparent))
     return machine_call(words, REMOTE, None)
+
+
+def unpack_requests(frame: bytearray) -> Any:
+    """A worker's messages. Arguments lie inside three lists: the frame, a message and its WORDS."""
+    return unpack_words(bytes(frame), 3)
 
 
 def answer_message(number: int, answer: PackedAnswer) -> bytes:
@@ -77,7 +82,8 @@ def take_frames(pending: bytearray) -> Iterator[bytearray]:
 class FrameReader:
     """Turns the bytes of a connection into messages."""
 
-    def __init__(self) -> None:
+    def __init__(self, unpack: Callable[[bytearray], list[Any]] = unpack_plain) -> None:
+        self._unpack = unpack
         self._pending = bytearray()
 
     def feed(self, data: bytes) -> list[Any]:
@@ -85,5 +91,5 @@ class FrameReader:
         self._pending += data
         messages = []
         for body in take_frames(self._pending):
-            messages += unpack_plain(body)
+            messages += self._unpack(body)
         return messages

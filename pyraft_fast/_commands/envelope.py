@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._commands.words import INTEGER_CHARS_SURE, Words, integer, positive
-from pyraft_fast.protocol._plain import pack_plain
+from pyraft_fast.protocol._plain import pack_words
 
 ONCE: Final = "raft.once"
 # A write with this deadline cannot run. It only asks for the answer to an earlier attempt.
@@ -164,7 +164,7 @@ def add_command_hash(wrapped: list[Any]) -> None:
     command = wrapped[_COMMAND_AT:]
     command[0] = str(command[0]).lower()
     try:
-        packed = pack_plain(command)
+        packed = pack_words(command)
     except (TypeError, ValueError, RecursionError):  # the log will refuse it too
         return
     wrapped[_NUMBER_AT] = f"{number}:{zlib.crc32(packed) or 1}"

@@ -39,7 +39,8 @@ from pyraft_fast.errors import (
     TryAgain,
     Uncertain,
 )
-from pyraft_fast.protocol._plain import unpack_plain
+from pyraft_fast.protocol._answers import PackedAnswer
+from pyraft_fast.protocol._plain import has_parts, unpack_plain
 from pyraft_fast.read_level import parse_level
 
 logger = get_logger(__name__)
@@ -328,6 +329,9 @@ class ClusterOperation(Operation):
         if isinstance(reply, ReplyError):
             return self._error_in(reply)
         if is_packed:
+            method = self.kind.method
+            if method is not None and method.answer.traits.packs_answers and has_parts(reply):
+                return PackedAnswer(reply)  # its type reads it in one pass
             try:
                 return unpack_plain(reply)
             except (TypeError, ValueError, RecursionError) as error:

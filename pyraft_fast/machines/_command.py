@@ -217,11 +217,14 @@ class MachineCommand:
             else:  # a client takes the call to the next node if a validator hangs on this one
                 self._executor.run_read(check, words)
 
+        def if_needed(words: list[Any]) -> None:
+            if preparation.is_needed(words):
+                guarded(words)
+
         check = SimpleNamespace(name=method.name, read=prepare)
         if preparation.has_checks or is_earlier:
             return guarded
-        screen = _screen(method)
-        return None if screen is None else partial(screen.prepare, guarded)
+        return if_needed if preparation.has_intakes else None
 
 
 def _screen(method: Method) -> GapScreen | None:

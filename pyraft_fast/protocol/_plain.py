@@ -10,12 +10,15 @@ from typing import Any, Final
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 
+from pyraft_fast._native._entry import unpackb
+from pyraft_fast._native._msgpack import new_writer, split
 from pyraft_fast.protocol.replies import Boolean
 
 TUPLE, LONG_INT, BOOLEAN, ENCODED, TRACED = range(5)  # msgpack extensions
 TUPLE_DEPTH_MAX: Final = 100  # each level of tuples is copied once more
 ANY_TEXT: Final = "surrogatepass"
 KEPT_BYTES_MAX: Final = 64 * 1024  # a packer that has packed more is dropped, with its buffer
+CONTAINER_LEADS: Final = frozenset(bytes([n]) for n in (*range(0x80, 0xA0), *range(0xDC, 0xE0)))
 
 _idle_packers: Final[list[Any]] = []  # making one costs more than packing a call
 _extension: Final = partial(tuple.__new__, msgpack.ExtType)  # its constructor's checks are slow
@@ -28,6 +31,26 @@ class Encoded:
 
     def __init__(self, data: bytes) -> None:
         self.data = data
+
+
+class PackedArgument:
+    """A list or dict among a call's words, as its caller has packed it.
+
+    The bytes go into the log as they are. Only `unpack_words` makes one, after checking them.
+    """
+
+    __slots__ = ("data",)
+    __raft_packed__ = True  # for the log's encoder
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+
+    def unpack(self) -> Any:
+        """The plain data."""
+        return unpackb(self.data)
+
+    def __repr__(self) -> str:
+        return repr(self.unpack())
 
 
 class Traced:
@@ -58,10 +81,39 @@ def unpack_plain(packed: bytes | bytearray | memoryview, depth: int = 0) -> Any:
     return msgpack.unpackb(packed, ext_hook=hook, strict_map_key=False, unicode_errors=ANY_TEXT)
 
 
+def has_parts(packed: object) -> bool:
+    """Whether these are the bytes of a list or a dict."""
+    return type(packed) is bytes and packed[:1] in CONTAINER_LEADS
+
+
+def unpack_words(packed: bytes, depth: int) -> Any:
+    """Like `unpack_plain`, but lists and dicts inside `depth` lists become `PackedArgument`s.
+
+    The log has no tuples, and only some keys. An argument with others is decoded, to be converted.
+    """
+    return split(packed, depth, unpack_plain, PackedArgument)
+
+
+def pack_words(words: list[Any]) -> bytes:
+    """Like `pack_plain`, with the same bytes whether an argument is packed or not."""
+    if PackedArgument not in map(type, words):
+        return pack_plain(words)
+    out = new_writer(pack_plain, True)
+    out.begin_array(len(words))
+    for word in words:
+        if type(word) is PackedArgument:
+            out.put_encoded(word.data)
+        else:
+            out.put(word)
+    return out.finish()
+
+
 def _to_extension(value: Any) -> Any:
     kind: Any
     if type(value) is Encoded:
         return _extension((ENCODED, value.data))
+    if type(value) is PackedArgument:
+        return value.unpack()
     if type(value) is Traced:
         return _extension((TRACED, pack_plain([value.name, value.traceparent])))
     if isinstance(value, tuple):

@@ -121,6 +121,8 @@ class Office(Machine):
             if walk == self.walks:
                 self.wrong.append(f"walk {walk} has seen {name} twice")
             self.files[name] = self.walks
+            if self.files_in_order.keys(high=name) != sorted(n for n in self.files if n <= name):
+                self.wrong.append(f"the range of files up to {name} is wrong")
         if page.next:
             self.timers.after(0.01, key="walk").walk(page.next)
         elif any(abs(walk) != self.walks for walk in self.files.values()):

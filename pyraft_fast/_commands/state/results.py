@@ -119,6 +119,8 @@ def _pack_answer(answer: object) -> object:
     """An answer in the log's types. It has more: tuples, any keys, and numbers of any size."""
     if is_small(answer):
         return answer
+    if type(answer) is PackedAnswer:
+        return answer.data
     if type(answer) is str and answer.isascii():
         return _pack_any(answer)
     return pack_plain(answer)

@@ -60,3 +60,4 @@ NATIVE_LIBRARIES: Final = 8  # `bit` and `struct` are in C; libraries take argum
 WHOLE_ZADD: Final = 8  # a ZADD that refuses its only member leaves no empty key
 SCORED_LEX_RANGES: Final = 8  # a lexical range is searched among the members of all scores
 PAGED_LONG_ELEMENTS: Final = 8  # a scan returns a few long elements in pages
+KEY_RANGES: Final = 8  # in a write that a handler calls, `Index.by_key` takes subscripts and bounds

@@ -147,8 +147,8 @@ class EarlierLevels:
             kind = Level2Dict if level < rules.MACHINE_CATALOG else Level4Dict
             self._shadow(release.machine, **{name: stand_in(kind, table, old(table.names))})
             for view in table.views:
-                if isinstance(view, Indexer) and view.key_of:  # ties follow the keys' text
-                    self._replace(view, key_of=None)
+                if isinstance(view, Indexer) and view.sorts_keys:  # ties follow the keys' text
+                    self._replace(view, sorts_keys=False)
                     self._restoring.callback(view.stop)
                     view.stop()
 

@@ -25,6 +25,7 @@ from pyraft_fast._calling.worker_frames import (
     answer_message,
     frame_of,
     read_call,
+    unpack_requests,
 )
 from pyraft_fast._commands.envelope import wrap
 from pyraft_fast._ipc.loop import soon
@@ -117,7 +118,7 @@ class WorkerConnection(Origin):
         self._settle = settle
         self._admits = admits
         self._transport: Transport | None = None
-        self._reader = FrameReader()
+        self._reader = FrameReader(unpack_requests)
         self._calls: dict[int, WorkerCall] = {}
         self._replies: list[bytes] = []
         self.fd = -1

@@ -43,10 +43,14 @@ from pyraft_fast.machines._state.in_flight import CallChanges, InFlight
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._state.views import SPARE
+from pyraft_fast.protocol._answers import PackedAnswer
+from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.protocol.replies import as_data
 
 # From this many removals on, it pays to check whether a call has cleared its table.
 CLEARED_ITEMS_MIN: Final = 32
+# A packed answer has only values that RESP can carry, so only its size could stand in the way.
+SENDABLE_BYTES: Final = 1 << 20
 
 # Finds the version of a write that is in charge; see `VersionSwitch.find`.
 FindRun: TypeAlias = Callable[[Words], CommandRun]
@@ -268,6 +272,10 @@ class MachineExecutor(Executor):
 
 def _check_sendable(name: str, answer: object) -> None:
     """Raise CommandError for an answer that a connection could not carry."""
+    if type(answer) is PackedAnswer:
+        if len(answer.data) <= SENDABLE_BYTES:
+            return
+        answer = unpack_plain(answer.data)
     reply = encode(answer, 3)
     if reply[0] == ord("-"):
         why = reply.decode(errors="replace").rpartition("cannot be sent: ")[2].strip()

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from pyraft_fast._commands.state.results import Stored
+from pyraft_fast._native._msgpack import shared_length
 
 LENGTH_MIN: Final = 512  # shorter values are logged whole
 ANCHOR_LENGTH: Final = 32  # this much of the new value is looked up in the old one
@@ -39,6 +40,8 @@ def make_patch(old: Stored, new: Stored) -> Patch:
 
 
 def _shared_length(old: Stored, start: int, new: Stored, at: int) -> int:
+    if type(old) is bytes:
+        return shared_length(old, start, new, at)
     length = 0
     step = ANCHOR_LENGTH
     while step:

@@ -47,6 +47,7 @@ cdef class CommandRun:
     @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
     cpdef _call(self, words)
     cpdef write(self, node, words)
+    cdef _packed(self, value)
     cdef _check_bindings(self, list bindings)
     cpdef dry_run(self, words)
     cpdef read(self, words)

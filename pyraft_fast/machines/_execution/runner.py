@@ -31,6 +31,7 @@ from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._tracing import enter_trace
 
 logger = get_logger(__name__)
@@ -64,11 +65,6 @@ class GapScreen:
         arguments = zip(chain(self.forms, repeat(self.more)), words[1:], strict=False)
         if rules.refuses_gaps(arguments):
             raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
-
-    def prepare(self, complete: Callable[[Any], None], words: Words) -> None:
-        """Call `complete` for the few commands that need it."""
-        if self.finds(words):
-            complete(words)
 
 
 class CommandRun:
@@ -211,7 +207,7 @@ class CommandRun:
             self.enter(words[0])
             value = self.call(words)
             if not (type(value) is str or value is None):
-                value = self.answer(value)
+                value = self._packed(value) or self.answer(value)
             has_changes = transaction.settle()
             if transaction.captured is not None:
                 self._check_bindings(self.bindings)
@@ -228,6 +224,12 @@ class CommandRun:
             self.has_met_unknown = transaction.has_unknown
             transaction.end()
         return self.write(node, words)
+
+    def _packed(self, value: Any) -> PackedAnswer | None:
+        """The bytes of an answer that goes into the log, if its type can make them directly."""
+        if self.form is None or not self.is_typed or self.transaction.captured is None:
+            return None
+        return self.form.pack_reply(value)
 
     def _check_bindings(self, bindings: list[Any]) -> None:
         """Raise CommandError after `cls.orders = []` or `vars(self).update(saved)`."""

@@ -21,7 +21,14 @@ from pyraft_fast._native._index import comparable, fields_key, follow, prefixes,
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._indexes.layers import TOP
 from pyraft_fast.machines._indexes.properties import property_type
-from pyraft_fast.machines._values.codecs import Choice, Codec, ItemsCodec, RecordCodec, Scalar
+from pyraft_fast.machines._values.codecs import (
+    Choice,
+    Codec,
+    ItemsCodec,
+    RecordCodec,
+    Scalar,
+    TupleCodec,
+)
 from pyraft_fast.machines._values.purpose import ANSWER, Purpose
 from pyraft_fast.machines._values.rare_codecs import Foreign
 from pyraft_fast.machines._values.value_type import ValueType
@@ -48,17 +55,17 @@ class InvalidCursor(CommandError):
 class Column:
     """One indexed field, such as "address.city". Raises TypeError if it has no order."""
 
-    def __init__(self, form: ValueType, field: str) -> None:
+    def __init__(self, codec: Codec, title: str, field: str) -> None:
         self.path = tuple(field.split(".")) if field else ()
         self.has_property = False
-        leaves = [*self._leaves(form.codec, 0, None)]
-        found = {(kind, split) for codec, split in leaves for kind in _kinds(codec)}
+        leaves = [*self._leaves(codec, 0, None)]
+        found = {(kind, split) for leaf, split in leaves for kind in _kinds(leaf)}
         if not found:
-            raise TypeError(f"{form.title} has no field {field!r}, and no such property")
+            raise TypeError(f"{title} has no field {field!r}, and no such property")
         (kind, self.split), *others = found  # the collection comes after `split` names
         if others or kind is kinds.AnyType:
             raise TypeError(
-                f"{field or form.title} cannot be ordered: index a field with one simple type, "
+                f"{field or title} cannot be ordered: index a field with one simple type, "
                 "such as a number, a string or a date, or a list of these"
             )
         self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, Foreign)), None)
@@ -199,17 +206,24 @@ class Gap(NamedTuple):
 
 
 class Layout:
-    """The fields of one index over values of one type. Raises TypeError."""
+    """The fields of one index over values of one type. Raises TypeError.
 
-    def __init__(self, form: ValueType, fields: tuple[str, ...]) -> None:
+    An index by key has no `columns`. Its queries compare the parts of keys of the type `names`.
+    """
+
+    def __init__(
+        self, form: ValueType, fields: tuple[str, ...], names: ValueType | None = None
+    ) -> None:
         self.fields = fields
         self.columns = []
         if fields != BY_KEY:
-            self.columns = [Column(form, field) for field in fields or ("",)]
+            self.columns = [Column(form.codec, form.title, field) for field in fields or ("",)]
         many = [column for column in self.columns if column.split is not None]
         if len(many) > 1:
             raise TypeError("an index can cover the elements of only one list")
-        self.kinds = bytes(sort_key(column.example)[0] for column in self.columns)
+        self.is_by_key = fields == BY_KEY
+        self.queried = _key_columns(names) if self.is_by_key and names else self.columns
+        self.kinds = bytes(sort_key(column.example)[0] for column in self.queried)
         self.list_path = many[0].path[: many[0].split] if many else None
         self.steps = [
             (column.path[column.split :], column in many, column.comparable, column.kept)
@@ -218,6 +232,7 @@ class Layout:
         self.prefixes = partial(prefixes, self.steps, self.list_path)
         self.has_text_order = any(column.is_sorted_as_text for column in self.columns)
         self.title = " and ".join(fields) or "value"
+        self.sorted_by = "its keys" if self.is_by_key else " and ".join(fields) or "its values"
 
     def fields_in(self, entry: bytes, value: Any) -> list[Any]:
         """The comparable fields of the entry that an item has."""
@@ -251,9 +266,25 @@ class Layout:
     def place(self, fields: list[Any]) -> bytes:
         """The sort keys of a cursor's fields. Raises ValueError or TypeError."""
         keys = [*map(sort_key, fields)]
-        if any(key != NONE and key[0] != kind for key, kind in zip(keys, self.kinds, strict=True)):
+        expected = self.kinds[: len(self.columns)]
+        if any(key != NONE and key[0] != kind for key, kind in zip(keys, expected, strict=True)):
             raise ValueError(fields)
         return b"".join(keys)
+
+
+def _key_columns(names: ValueType) -> list[Column]:
+    """A column for each part of a table's keys. Empty unless every part has an order."""
+    parts = [names.codec]
+    if isinstance(names.codec, TupleCodec):
+        parts = names.codec.items
+    elif isinstance(names.codec, RecordCodec) and issubclass(names.codec.cls, tuple):
+        parts = [*names.codec.children()]
+    if any(type(part) is not Scalar for part in parts):
+        return []
+    try:
+        return [Column(part, names.title, "") for part in parts]
+    except TypeError:
+        return []
 
 
 def write_cursor(fields: list[Any], name: str) -> str:

@@ -69,7 +69,6 @@ class Index(Generic[V]):
 
     _order: Order
     _equal: tuple[Any, ...] = ()  # the subscript
-    __iter__ = None  # or Python would loop over the subscripts 0, 1, 2 and so on
 
     def __init__(self, table: str, *fields: str, unique: bool = False) -> None:
         self.table = table
@@ -78,9 +77,10 @@ class Index(Generic[V]):
 
     @classmethod
     def by_key(cls, table: str) -> Index[V]:
-        """An index of all items in the order of their keys, for walking a dict page by page.
+        """An index of all items in the order of their keys.
 
-        An item keeps its place however it changes. Keys with several parts are sorted as text.
+        The parts of a tuple key are its fields, so `lines[order_id].values()` selects the keys
+        `(order_id, ...)`. An item keeps its place however it changes.
         """
         return cls(table, *BY_KEY)
 
@@ -90,7 +90,7 @@ class Index(Generic[V]):
     def __getitem__(self, fields: Any) -> Index[V]:
         """The items whose first fields are equal to these, which may be None."""
         equal = self._equal + (fields if isinstance(fields, tuple) else (fields,))
-        if len(equal) > (len(self.fields) or 1):
+        if len(equal) > self._order.field_count:
             raise TypeError(f"{self._order.entries.name} has fewer fields than this subscript")
         selected: Index[V] = Index.__new__(Index)
         attributes = selected.__dict__
@@ -98,7 +98,26 @@ class Index(Generic[V]):
         attributes["_equal"] = equal
         return selected
 
-    if not TYPE_CHECKING:  # type checkers would accept any attribute
+    if TYPE_CHECKING:  # which would take the methods below for permission
+        __iter__ = None
+    else:
+
+        def __iter__(self) -> Iterator[Any]:
+            raise self._no_container("loop over {0}.values(), {0}.keys() or {0}.items()")
+
+        def __reversed__(self) -> Iterator[Any]:
+            raise self._no_container("loop over {0}.values(reverse=True)")
+
+        def __len__(self) -> int:
+            raise self._no_container("call {0}.count(), or {0}.values() for a list")
+
+        def __contains__(self, value: object) -> bool:
+            raise self._no_container("test {0}[value].count(), or look in {0}.values()")
+
+        def _no_container(self, advice: str) -> TypeError:
+            name = self._order.entries.name if "_order" in vars(self) else "index"
+            name += "[...]" if self._equal else ""
+            return TypeError(f"{name} is a query, not a list: {advice.format(name)}")
 
         def __setattr__(self, name: str, value: Any) -> None:
             """Refuse `by_email[email].name = name`, which would change no item."""
@@ -167,7 +186,7 @@ class Index(Generic[V]):
         if value is None:
             return None
         if isinstance(value, tuple) and not self._order.is_replayed:
-            fields_left = (len(self.fields) or 1) - len(self._equal)
+            fields_left = self._order.fields_for_get() - len(self._equal)
             if not 0 < len(value) <= fields_left or any(field is None for field in value):
                 return None
         bound = None if value is ... else value
@@ -241,8 +260,9 @@ class Order:
     ) -> None:
         known = [view for view in table.views if isinstance(view, Indexer) and view.table is table]
         self.indexer = known[0] if known else Indexer(table)
-        self.entries = Entries(Layout(table.form, fields), unique, name)
+        self.entries = Entries(Layout(table.form, fields, table.names), unique, name)
         self.indexer.add(self.entries)
+        self.field_count = len(self.entries.layout.queried) or 1
         self.has_text_order = self.entries.layout.has_text_order
         self._warnings: set[tuple[str, str]] = set()  # with their commands
 
@@ -250,6 +270,12 @@ class Order:
     def is_replayed(self) -> bool:
         """Whether the running write must act as it did in an earlier release."""
         return self.indexer.is_replayed()
+
+    def fields_for_get(self) -> int:
+        """Before key ranges, `get((1, 2))` found nothing in an index by key, instead of raising."""
+        transaction = self.indexer.table.transaction
+        is_earlier = not transaction.rules.has_key_ranges and transaction.is_replicated_write()
+        return 1 if is_earlier and self.entries.layout.is_by_key else self.field_count
 
     def _warn(self, text: str) -> None:
         command = self.indexer.table.transaction.command

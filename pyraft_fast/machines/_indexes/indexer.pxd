@@ -1,26 +1,33 @@
 cimport cython
 
+from pyraft_fast._native._index cimport entry_end, key_order
+from pyraft_fast._native._msgpack cimport new_reader, pick
 from pyraft_fast.machines._indexes.layers cimport Layer, rest_of, take
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.tables cimport StoredDict
 from pyraft_fast.machines._state.views cimport View
+from pyraft_fast.machines._values.codecs.base cimport Codec
 from pyraft_fast.machines._values.purpose cimport Purpose
 
 
 cdef class Indexer(View):
     cdef public list orders
-    cdef public object key_of
-    cdef public bint is_ready
+    cdef Codec _projection
+    cdef tuple _picked_names
+    cdef public bint is_ready, sorts_keys
     cdef public dict watched_fields, _indexed
-    cdef list _layers, _readers, _paths, _failures
+    cdef list _layers, _paths, _failures
     cdef Purpose _notes
     cdef dict _kept, _parts
     cdef set _incomplete
-    cdef bint _has_failed, _has_warned
+    cdef bint _has_failed, _reads_all, _is_irregular, _has_warned
 
+    @cython.locals(table=StoredDict)
     cpdef bytes end_of(self, str name)
-    @cython.locals(notes=Purpose)
     cpdef part_of_stored(self, str name, stored)
+    cdef _read(self, stored, bint reads_all)
+    cdef bytes _picked(self, stored)
+    cdef bint _has_same_fields(self, str name, old, new) except -1
     cpdef fields_of(self, str name)
     cpdef list entries_from(self, order, str name, part)
     cpdef list stored_entries(self, order, str name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from decimal import localcontext
 from typing import Any, Final
@@ -10,16 +10,17 @@ from typing import Any, Final
 import msgspec
 
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
+from pyraft_fast._native._index import SortedEntries, entry_end, key_order, name_in
+from pyraft_fast._native._msgpack import new_reader, pick
 from pyraft_fast.errors import CommandError, Duplicate
 from pyraft_fast.machines._indexes.entries import Gap, Layout, projection, watched_fields
 from pyraft_fast.machines._indexes.layers import TOP, EntrySet, Layer, rest_of, take
 from pyraft_fast.machines._indexes.properties import evaluated
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import View
-from pyraft_fast.machines._values.codecs import Codec, RecordCodec
-from pyraft_fast.machines._values.plain import decode
-from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.codecs.base import Codec
+from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.value_type import noting
 
 logger = get_logger(__name__)
@@ -74,15 +75,16 @@ class Indexer(View):
     def __init__(self, table: StoredDict) -> None:
         super().__init__(table)
         self.orders: list[Entries] = []
-        self.key_of = None if table.has_texts else table.key_of  # so that 9 comes before 10
+        self.sorts_keys = not table.has_texts  # rather than their names, so that 9 comes before 10
         self.is_ready = False  # `prepare` has nothing to do
         self.watched_fields: dict[str, Any] | None = None  # see `FieldWatch`
         self._layers: list[Layer] = []  # those of the indexes' changes in flight
-        # The ways to read the indexed fields, the best first.
-        self._readers: list[Callable[[Any, Purpose], Any]] = []
+        self._projection: Codec = table.form.codec  # reads only the indexed fields
+        self._picked_names: tuple[bytes, ...] | None = None  # of those, encoded, for a record
+        self._reads_all = False  # reading a whole value is the better way
         self._notes = noting()
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
-        # The fields that could differ the next time: generated defaults, and properties.
+        # The fields that could differ the next time, such as generated defaults and properties.
         self._kept: dict[str, Any] = {}
         self._incomplete: set[str] = set()  # the items that lack such a default
         self._parts: dict[str, Codec] = {}  # each reads one indexed field of a record
@@ -91,6 +93,7 @@ class Indexer(View):
         # The errors of the properties that were evaluated last.
         self._failures: list[str] = []
         self._has_failed = False  # the item that was read last is unreadable
+        self._is_irregular = False  # the better way has failed for that item
         self._has_warned = False
 
     def add(self, order: Entries) -> None:
@@ -105,10 +108,11 @@ class Indexer(View):
         ]
         self.watched_fields = None if self._paths else watched_fields(used)
         part = projection(self.table.form.codec, paths)
-        self._readers = [lambda stored, notes: part.lift(decode(stored), notes), self._read_all]
-        if self._paths or self.table.form.is_simple:
-            self._readers.reverse()
+        self._projection = part
+        self._picked_names = None
+        self._reads_all = bool(self._paths) or self.table.form.is_simple
         if type(part) is RecordCodec and part.cls is dict:
+            self._picked_names = tuple([encode(field.stored_name) for field, _ in part.fields])
             self._parts = {
                 name: projection(self.table.form.codec, [path for path in paths if path[0] == name])
                 for name, *_ in paths
@@ -138,8 +142,9 @@ class Indexer(View):
 
     def end_of(self, name: str) -> bytes:
         """The part of an item's entries that follows its fields."""
+        table = self.table
         try:
-            key = b"" if self.key_of is None else sort_key(comparable(self.key_of(name)))
+            key = key_order(table.key_of(name)) if self.sorts_keys else b""
             return entry_end(key, name)
         except (TypeError, ValueError):  # such keys have no order but that of their text
             return entry_end(b"", name)
@@ -173,15 +178,36 @@ class Indexer(View):
         """The indexed part of a stored value, or `...` if that cannot be read."""
         if self._kept and name in self._kept and self._indexed[name] is stored:
             return self._kept[name]
-        notes = self._notes
-        notes.lacks_generated = self._has_failed = False
-        for read in self._readers:
-            try:
-                return read(stored, notes)
-            except (Exception, SystemExit):  # such as a default that needs a field not read
-                self._has_failed = bool(self._paths)
-        self._has_failed = True
+        self._notes.lacks_generated = self._has_failed = self._is_irregular = False
+        try:
+            return self._read(stored, self._reads_all)
+        except (Exception, SystemExit):  # such as a default that needs a field not read
+            self._is_irregular = True
+            self._has_failed = bool(self._paths)
+        try:
+            return self._read(stored, not self._reads_all)
+        except (Exception, SystemExit):
+            self._has_failed = True
         return self._read_apart(stored)
+
+    def _read(self, stored: Any, reads_all: bool) -> Any:
+        if reads_all:
+            return self.indexed_part(self.table.form.fetch(stored, self._notes))
+        source = new_reader(self._picked(stored) or stored, decode)
+        return self._projection.read(source, self._notes)
+
+    def _picked(self, stored: Any) -> bytes | None:
+        """A stored record without the fields that no index has. None if it is irregular."""
+        if self._picked_names is None or type(stored) is not bytes:
+            return None
+        return pick(stored, self._picked_names)
+
+    def _has_same_fields(self, name: str, old: Any, new: Any) -> bool:
+        """Whether the bytes alone show that an item keeps its entries."""
+        if self._kept and name in self._kept:
+            return False
+        picked = self._picked(old)
+        return picked is not None and picked == self._picked(new)
 
     def _read_apart(self, stored: Any) -> Any:
         """A newer member in `state` must not hide the item from a unique index on `invoice`."""
@@ -192,9 +218,6 @@ class Indexer(View):
             except (Exception, SystemExit):
                 fields[name] = ...
         return fields or ...
-
-    def _read_all(self, stored: Any, notes: Purpose) -> Any:
-        return self.indexed_part(self.table.form.fetch(stored, notes))
 
     def fields_of(self, name: str) -> Any:
         """The indexed part of an item that the indexes have."""
@@ -225,9 +248,11 @@ class Indexer(View):
         for name in unseen:
             if name in overlay.items:
                 stored = overlay.items[name]
-                part = ... if stored is None else self.part_of_stored(name, stored)
-                after = self.entries_from(order, name, part)
-                layer.put(name, self.stored_entries(order, name), after)
+                before = after = self.stored_entries(order, name)
+                if not self._has_same_fields(name, self._indexed.get(name), stored):
+                    part = ... if stored is None else self.part_of_stored(name, stored)
+                    after = self.entries_from(order, name, part)
+                layer.put(name, before, after)
             else:
                 layer.drop(name)
         unseen.clear()
@@ -246,6 +271,9 @@ class Indexer(View):
             for layer in self._layers:
                 if name in layer.items:
                     layer.unseen.add(name)
+            if self._has_same_fields(name, old, new):
+                indexed[name] = new
+                continue
             before = after = ...
             if old is not None:
                 before = self.part_of_stored(name, old)
@@ -262,7 +290,7 @@ class Indexer(View):
                     self.is_ready = False
                 if self._has_failed:
                     self._note_gaps(name, after)
-                if notes.lacks_generated or self._paths:
+                if notes.lacks_generated or self._paths or self._is_irregular:
                     self._kept[name] = after
                 if self._failures and not self._has_warned:
                     self._has_warned = True

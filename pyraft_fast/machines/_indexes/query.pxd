@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._native._index cimport name_in, sort_key
+from pyraft_fast._native._index cimport entry_end, name_in, sort_key
 from pyraft_fast.machines._indexes.indexer cimport Indexer
 from pyraft_fast.machines._indexes.layers cimport rest_of, take
 from pyraft_fast.machines._indexes.own_changes cimport OwnChanges, OwnLayer
@@ -20,7 +20,7 @@ cdef class Query:
 
     @cython.locals(first=bytes, last=bytes)
     cdef _set_range(self, low, high, tuple equal)
-    @cython.locals(steps=list, kinds=bytes, prefix=bytes, parts=tuple, at=Py_ssize_t, key=bytes)
+    @cython.locals(columns=list, kinds=bytes, prefix=bytes, parts=tuple, at=Py_ssize_t, key=bytes)
     cdef bytes _bound(self, tuple equal, bound)
     cpdef fetch(self, str name)
     @cython.locals(entries=list)

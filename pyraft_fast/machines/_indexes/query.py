@@ -6,11 +6,12 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._native._index import SortedEntries, name_in, sort_key
+from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._indexes.entries import (
     InvalidCursor,
     count_equal,
+    fields_of_bound,
     read_cursor,
     write_cursor,
 )
@@ -62,13 +63,24 @@ class Query:
         last = first if high is low else self._bound(equal, high)
         if first is None or last is None:
             if not self._drops_bounds() or self._has_none or self._source.count(b"", TOP):
-                fields = " and ".join(self._order.layout.fields) or "its values"
+                fields = self._order.layout.sorted_by
                 raise TypeError(f"the bound of an index over {fields} has another type")
             first, last = first or b"", last or b""
+        if self._table.has_texts and self._order.layout.is_by_key:
+            self._set_name_range(equal or fields_of_bound(low), equal or fields_of_bound(high))
+            return
         if last.startswith(first):  # None sorts first, but "due until noon" does not mean "never"
             first = last[: len(first) + 1]
         self._first = first
         self._end = last + TOP
+
+    def _set_name_range(self, low: tuple[Any, ...], high: tuple[Any, ...]) -> None:
+        """The entries for keys of type `str` have no sort key, since their names are in order."""
+        if low == (None,):  # a subscript that equals no key
+            self._first = self._end = b""
+            return
+        self._first = entry_end(b"", standard(comparable(low[0]))) if low else b""
+        self._end = entry_end(b"", standard(comparable(high[0]))) + b"\0" if high else TOP
 
     def _bound(self, equal: tuple[Any, ...], bound: Any) -> bytes | None:
         """The sort keys of a subscript, and of a bound for the next fields up to its first None.
@@ -76,26 +88,38 @@ class Query:
         Returns None if they have other types than the fields.
         """
         layout = self._order.layout
-        steps = layout.steps
+        columns = layout.queried
         kinds = layout.kinds
         prefix = b""
         parts = equal + (tuple(bound) if isinstance(bound, tuple) else (bound,))
-        if not steps and parts != (None,):
-            raise TypeError("an index by key takes no value or range; look the key up in its dict")
+        if layout.is_by_key and parts != (None,):
+            self._check_key_range()
         for at in range(len(parts)):
             part = parts[at]
-            if at == len(steps) or (part is None and at >= len(equal)):
+            if at == len(columns) or (part is None and at >= len(equal)):
                 if bound is not None:
                     self._refuse_unused(parts, at)
                 break
             if part != part:
                 raise CommandError("NaN cannot be a bound of an index")
-            _, _, convert, kept = steps[at]
-            key = sort_key(part if type(part) in kept else self._standard(convert(part)))
+            column = columns[at]
+            is_kept = type(part) in column.kept
+            key = sort_key(part if is_kept else self._standard(column.comparable(part)))
             if key[0] != kinds[at] and part is not None:
                 return None
             prefix += key
         return prefix
+
+    def _check_key_range(self) -> None:
+        """Raise TypeError if this index by key can only be walked as a whole."""
+        transaction = self._table.transaction
+        if not transaction.rules.has_key_ranges and transaction.is_replicated_write():
+            raise TypeError("an index by key takes no value or range; look the key up in its dict")
+        if not self._order.layout.queried:
+            raise TypeError(
+                f"{self._order.name} takes no value or range, because {self._table.names.title} "
+                "has no order. Use numbers, strings, dates or tuples of these as keys"
+            )
 
     def _refuse_unused(self, parts: tuple[Any, ...], used_count: int) -> None:
         """Raise TypeError for a value that cannot narrow the range."""
@@ -104,8 +128,8 @@ class Query:
             return
         name = self._order.name
         layout = self._order.layout
-        fields = " and ".join(layout.fields) or "its values"
-        if used_count == len(layout.steps):
+        fields = layout.sorted_by
+        if used_count == len(layout.queried):
             raise TypeError(
                 f"{name} is sorted only by {fields}, so it has no field to compare with "
                 f"{unused[0]!r:.100}. Add that field to the index"

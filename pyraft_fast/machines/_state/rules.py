@@ -36,6 +36,7 @@ class MachineRules:
         self.stores_defaults_for_reads = level >= rules.DEFAULTS_FOR_READS
         self.hashes_fills = level >= rules.HASHED_FILLS
         self.refuses_unusable_bounds = level >= rules.UNUSABLE_BOUNDS
+        self.has_key_ranges = level >= rules.KEY_RANGES
 
     def counts_as_read(self, table: AnyView, value: object, is_get: bool) -> bool:
         """Whether `get`, or else `setdefault`, lets a later assignment keep an item's expiry."""

@@ -6,6 +6,8 @@ from pyraft_fast.machines._values.value_type cimport ValueType
 
 cdef class StoredFields(StoreView)
 
+cdef object GONE, encode_json
+
 cdef StoredFields fields_of(machine)
 
 
@@ -19,6 +21,7 @@ cdef class StoredFields(StoreView):
     cdef public dict defaults
     cdef public dict codecs, attributes
     cdef public object default_of
+    cdef set _long_fields
 
     @cython.locals(form=ValueType)
     cpdef get(self, str name)
@@ -37,11 +40,18 @@ cdef class StoredDict(StoreView):
     cdef public bint is_iterated, has_read_items
     cdef public bint has_warned
     cdef public set unstated, warned_commands
-    cdef public Py_ssize_t resizes, integer_parts
+    cdef public Py_ssize_t resizes
+    cdef readonly tuple plain_parts
+    cdef object _decode_key
+    cdef str _plain_name
+    cdef bint _has_long_items
 
     @cython.locals(names=ValueType)
     cpdef str name_of(self, key)
-    cdef bint _is_integer_tuple(self, key) except -1
+    @cython.locals(at=Py_ssize_t)
+    cdef bint _is_plain_tuple(self, key) except -1
+    @cython.locals(encoded=bytes)
+    cdef str _name_of_plain(self, key)
     cpdef str find_name(self, key)
     cpdef key_of(self, str name)
     cpdef check_write(self, str name)

@@ -30,6 +30,7 @@ from pyraft_fast.machines._values.dict_views import (
     TableValues,
     skipping_removed,
 )
+from pyraft_fast.machines._values.growth import warn_if_long
 from pyraft_fast.machines._values.leaves import standard
 from pyraft_fast.machines._values.purpose import LEGACY_STORE_LIMITED, STORE_LIMITED
 from pyraft_fast.machines._values.table import Table
@@ -39,7 +40,7 @@ logger = get_logger(__name__)
 
 NONE: Final = object()  # in place of an argument that was not given
 EXPIRY_SECONDS_MAX: Final = 10**15  # deadlines are signed 64-bit milliseconds
-INTEGERS_IN: Final = msgspec.json.Decoder(tuple[int, ...]).decode
+encode_json: Final = msgspec.json.Encoder().encode
 
 
 def fields_of(machine: Any) -> StoredFields:
@@ -78,6 +79,14 @@ class StoredFields(StoreView):
         # The machine's attributes by their stored names, where the two differ.
         self.attributes: dict[str, str] = {}
         self.default_of: Callable[[str], Any] = self._default_of
+        self._long_fields: set[str] = set()  # that were reported
+
+    def warn_growing(self, name: str, value: Any) -> None:
+        if name in self._long_fields:
+            return
+        field = self.attributes.get(name, name)
+        if warn_if_long(f"{self.title}.{field}", field, value, self.forms[name].kind, None):
+            self._long_fields.add(name)
 
     def _default_of(self, name: str) -> Any:
         return self.defaults.get(name)
@@ -124,7 +133,9 @@ class StoredDict(StoreView):
         self.form = self.value_codec = form
         self.has_texts = names.kind is str  # for keys
         # For keys such as (user, article), which are common enough to have a short way.
-        self.integer_parts = _count_integer_parts(names)
+        self.plain_parts = _plain_parts(names)
+        self._decode_key = msgspec.json.Decoder(names.kind).decode if self.plain_parts else None
+        self._plain_name: str | None = None  # of the last such key, which needs no check
         self.loses_numbers = (
             bool(names.traits.kinds & {StrType, AnyType}) and not names.traits.has_parts
         )
@@ -141,6 +152,13 @@ class StoredDict(StoreView):
         # The items with a deadline that the command has assigned, without saying if it stays.
         self.unstated: set[str] = set()
         self.warned_commands: set[str] = set()  # about that
+        self._has_long_items = False  # and that was reported
+
+    def warn_growing(self, name: str, value: Any) -> None:
+        if not self._has_long_items:
+            self._has_long_items = warn_if_long(
+                f"an item of {self.title}", self.attribute, value, self.form.kind, self.names.title
+            )
 
     def form_of(self, name: str) -> ValueType:
         return self.form
@@ -153,6 +171,8 @@ class StoredDict(StoreView):
         StoreView.check_write(self, name)
         if self.is_iterated and not self.has(name):
             self.resizes += 1
+        if name == self._plain_name:
+            return
         is_unchecked = not self.names.is_simple and self.transaction.captured is not None
         if (is_unchecked or self.names.has_limits) and not self.has(name):
             try:
@@ -177,8 +197,8 @@ class StoredDict(StoreView):
         """The string under which a key is stored."""
         if type(key) is str and self.has_texts:
             return key
-        if self._is_integer_tuple(key):
-            return msgspec.json.encode(key).decode()
+        if self._is_plain_tuple(key):
+            return self._name_of_plain(key)
         names = self.names
         if type(key) is not names.kind and self.transaction.rules.has_exact_values:
             key = standard(key)
@@ -192,19 +212,25 @@ class StoredDict(StoreView):
             return self.spellings.find(key, name)
         return name
 
-    def _is_integer_tuple(self, key: Any) -> bool:
-        if not self.integer_parts or type(key) is not tuple or len(key) != self.integer_parts:
+    def _is_plain_tuple(self, key: Any) -> bool:
+        kinds = self.plain_parts
+        if not kinds or type(key) is not tuple or len(key) != len(kinds):
             return False
-        for part in key:  # noqa: SIM110  # a compiled method cannot have a generator
-            if type(part) is not int:
+        for at in range(len(kinds)):  # noqa: SIM110  # a compiled method cannot have a generator
+            if type(key[at]) is not kinds[at]:
                 return False
         return True
+
+    def _name_of_plain(self, key: tuple[Any, ...]) -> str:
+        encoded = encode_json(key)
+        name = self._plain_name = encoded.decode("utf-8")
+        return name
 
     def find_name(self, key: Any) -> str | None:
         """The same for a lookup. None for a key that equals none of this type, such as None."""
         kind = self.names.kind
-        if self._is_integer_tuple(key):
-            return self.name_of(key)
+        if self._is_plain_tuple(key):
+            return self._name_of_plain(key)
         if type(key) is tuple and not self.names.root.fits(key):
             return self.name_of(_with_integers(key))
         if type(key) is float and not self.names.is_simple and not self.names.root.fits(key):
@@ -223,11 +249,9 @@ class StoredDict(StoreView):
 
     def key_of(self, name: str) -> Any:
         """The key that is stored under a name."""
-        if self.integer_parts:
+        if self._decode_key is not None:
             try:
-                key = INTEGERS_IN(name)
-                if len(key) == self.integer_parts:
-                    return key
+                return self._decode_key(name)
             except msgspec.DecodeError:
                 pass  # another release has stored it, and the general way says what is wrong
         return name if self.has_texts else self.names.key(name)
@@ -386,7 +410,7 @@ class StoredDict(StoreView):
     def read_key(self, name: str) -> Any:
         """Like `key_of`, inside a command. Raises TryAgain for a key of another release."""
         try:
-            return self.names.key(name)
+            return self.key_of(name)
         except (msgspec.ValidationError, ValueError) as error:
             transaction = self.transaction
             refusal = transaction.unreadable(transaction.command, f"a key of {self.title}", error)
@@ -562,11 +586,11 @@ class StoredDict(StoreView):
 Table.register(StoredDict)
 
 
-def _count_integer_parts(names: ValueType) -> int:
-    """2 for keys of the type `tuple[int, int]`, and so on. 0 for all other types."""
+def _plain_parts(names: ValueType) -> tuple[type, ...]:
+    """The classes in a key such as `tuple[str, int]`. Empty unless all are `int` or `str`."""
     parts = get_args(names.kind)
     is_plain = get_origin(names.kind) is tuple and not names.has_limits
-    return len(parts) if is_plain and all(part is int for part in parts) else 0
+    return parts if is_plain and all(part in (int, str) for part in parts) else ()
 
 
 def _with_integers(key: Any) -> Any:

@@ -8,6 +8,7 @@ from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.rules cimport MachineRules
 
 cdef class StoreView
+cdef Py_ssize_t LARGE_BYTES_MIN
 
 
 cdef class MachineTransaction:

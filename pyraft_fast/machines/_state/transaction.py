@@ -29,6 +29,7 @@ from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.views import View
+from pyraft_fast.machines._values.growth import LARGE_BYTES_MIN
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.unknown_fields import (
     Place,
@@ -546,9 +547,16 @@ class StoreView:
             is_new = name in self.removed
             is_legacy = not self.transaction.rules.has_exact_values
             stored = self.transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
+        if type(stored) is bytes and len(stored) >= LARGE_BYTES_MIN:
+            old = self.found(name)
+            if type(old) is bytes and len(old) < len(stored):
+                self.warn_growing(name, value)
         if form.has_fallbacks and before is not None and form.is_misread(before):
             return form.with_misread(stored, before, without_dropped(form, rewritten(form, before)))
         return stored
+
+    def warn_growing(self, name: str, value: Any) -> None:
+        """A write has made a large value larger."""
 
     def _note_replaced(self, form: ValueType, name: str) -> None:
         """Look for unknown fields in an item that the write replaces, and need not have fetched."""

@@ -15,7 +15,9 @@ from pyraft_fast.errors import HandlerError, NoAnswer
 from pyraft_fast.future import AwaitableCall, Future
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._failures import subclasses_of
+from pyraft_fast.protocol._plain import unpack_plain
 
 logger = get_logger(__name__)
 
@@ -99,6 +101,8 @@ class Answer(AwaitableCall[R_co]):
         try:
             return self._form.take(answer)  # type: ignore[no-any-return]
         except msgspec.ValidationError as error:
+            if type(answer) is PackedAnswer:
+                answer = unpack_plain(answer.data)
             raise WrongAnswer(
                 f"{_name(self.future)} ran, but it returned {answer!r:.100} and is declared to "
                 f"return {self._form.title} ({explained(error)}); correct its annotation"

@@ -85,7 +85,7 @@ class ArgumentIntake:
         self._is_checked = form.has_limits or form.traits.has_validators
         self._has_hooks = any(record.post_init for record in form.traits.records)
         self._notes = _ThreadNotes()
-        self.has_checks = self._is_checked or self._has_hooks or form.traits.has_zones
+        self.has_checks = self._is_checked or self._has_hooks
 
     def accept(self, word: Any, is_typed: bool) -> Any:
         """The value in a new word, checked in every way. Raises CommandError."""
@@ -102,7 +102,7 @@ class ArgumentIntake:
         form = self._form
         if form.is_prepared(word):  # its command had to wait, and is admitted again
             return word
-        if not self._may_vary(word, is_typed):
+        if not self.may_vary(word, is_typed):
             if self._is_checked:
                 self.accept(word, is_typed)
             return word
@@ -119,7 +119,7 @@ class ArgumentIntake:
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form.title, self._what, word, error) from None
 
-    def _may_vary(self, word: Any, is_typed: bool) -> bool:
+    def may_vary(self, word: Any, is_typed: bool) -> bool:
         """Whether another node, or a second reading, could make another value of a word."""
         form = self._form
         if form.traits.has_validators:
@@ -133,7 +133,7 @@ class ArgumentIntake:
 def intake_of(form: ValueType, what: str) -> ArgumentIntake | None:
     """A parameter's intake, or None if reading a word is all it needs."""
     intake = ArgumentIntake(form, what)
-    return intake if intake.has_checks or form.has_generated else None
+    return intake if intake.has_checks or form.has_generated or form.traits.has_zones else None
 
 
 class Preparation:
@@ -144,7 +144,16 @@ class Preparation:
     ) -> None:
         self._intakes = intakes
         self._more = more
+        self.has_intakes = any((*intakes, more))
         self.has_checks = any(intake.has_checks for intake in (*intakes, more) if intake)
+
+    def is_needed(self, words: list[Any]) -> bool:
+        """False if `run` would do nothing. Ask this only without `has_checks`."""
+        for at in range(1, len(words)):
+            intake = self._intakes[at - 1] if at <= len(self._intakes) else self._more
+            if intake is not None and intake.may_vary(words[at], False):
+                return True
+        return False
 
     def run(self, words: list[Any], is_typed: bool) -> None:
         """Check the arguments, and complete them in `words`."""

@@ -115,7 +115,7 @@ def has_named_zone(value: datetime) -> bool:
 def lower_datetime(value: datetime, purpose: Purpose, place: notices.Place) -> Any:
     """A time with a zone. msgpack would move it to UTC."""
     zone = value.tzinfo
-    if purpose.has_zones and isinstance(zone, ZoneInfo | MissingZone) and zone.key:
+    if purpose.has_zones and isinstance(zone, (ZoneInfo, MissingZone)) and zone.key:
         clock = value.replace(tzinfo=None) if purpose.is_legacy else value
         return f"{clock.isoformat()}[{zone.key} {value.fold}]"
     if purpose.warns and purpose.has_zones and has_named_zone(value):
@@ -134,7 +134,8 @@ def lift_zoned(text: str, purpose: Purpose) -> datetime:
     clock, _, zone = text[:-1].partition("[")
     key, _, fold = zone.partition(" ")
     try:
-        return _in_zone(Real.datetime.fromisoformat(clock).replace(fold=int(fold)), key, purpose)
+        stored = Real.datetime.fromisoformat(clock)
+        return _in_zone(stored if fold == "0" else stored.replace(fold=int(fold)), key, purpose)
     except (ValueError, LookupError, OSError, OverflowError):
         raise msgspec.ValidationError(
             f"{text!r:.100} is not a time in a known time zone; the package tzdata has all names"
@@ -149,7 +150,7 @@ def _in_zone(stored: datetime, key: str, purpose: Purpose) -> datetime:
         if offset is None or purpose.is_text:
             raise
         return stored.replace(tzinfo=MissingZone(key, offset))
-    local = stored.replace(tzinfo=zone)
+    local = Real.datetime.combine(stored, stored.time(), zone)  # `replace` is slower
     if offset is None or local.utcoffset() == offset:
         return local
     return stored.astimezone(zone)  # the zone's rules have changed since

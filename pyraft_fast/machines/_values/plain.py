@@ -60,6 +60,11 @@ def replace_leaves(data: Any, kind: type, convert: Callable[[Any], Any]) -> Any:
     return data
 
 
+def encode_as_answer(data: Any) -> bytes:
+    """The msgpack of lowered data in a reply, which is plain and has 1 and 0 for True and False."""
+    return encode(replace_leaves(plain(data), bool, int))
+
+
 def to_json(data: Any) -> str:
     """Plain data as JSON, from which `from_json` also gets infinity and NaN back."""
     text = msgspec.json.encode(data)

@@ -23,7 +23,7 @@ from typing import (
 
 import msgspec
 
-from pyraft_fast._native._records import ModelMaker, new_object
+from pyraft_fast._native._records import ModelMaker, new_object, new_object_with
 from pyraft_fast.machines._values import hooks, models, notices
 from pyraft_fast.machines._values.leaves import real_class
 from pyraft_fast.machines._values.stored import Stored
@@ -316,7 +316,20 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         return lambda fields: cls(**fields)
     if hook and not takes_init_vars(cls):
         return partial(hooks.rebuild_derived, cls, hook)
-    return partial(new_object, cls)
+    return partial(new_object_with if has_fields_in_dict(cls) else new_object, cls)
+
+
+def has_fields_in_dict(cls: Any) -> bool:
+    """Whether a dataclass's fields are simply the entries of an instance's `__dict__`."""
+    if not dataclasses.is_dataclass(cls) or not isinstance(cls, type) or not cls.__dictoffset__:
+        return False
+    if inspect.isabstract(cls):
+        return False
+    for base in cls.__mro__[:-1]:  # all built-in bases have one of these
+        if vars(base).keys() & {"__new__", "__getattribute__"}:
+            return False
+    declared = [inspect.getattr_static(cls, field.name, None) for field in slots_of(cls)]
+    return not any(map(inspect.isdatadescriptor, declared))
 
 
 def _member_with(cls: type[Enum], fields: dict[str, Any]) -> Enum:

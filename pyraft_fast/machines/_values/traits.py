@@ -46,6 +46,7 @@ class Traits:
         self.is_recursive = kinds.AnyType in self.kinds or any(r.is_recursive for r in records)
         self.has_sets = any(isinstance(p, ItemsCodec) and p.cls in (set, frozenset) for p in parts)
         self.hides_bools = any(scalar.hides_bools for scalar in scalars)
+        self.packs_answers = bool(records) and not self.hides_bools  # see `ValueType.pack_reply`
         self.may_show_bools = bool(self.kinds & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
         self.may_show_bools |= any(record.shows_itself or record.has_extras for record in records)
         # A stored value can be shown without its type.

@@ -1,10 +1,11 @@
 cimport cython
 
 from pyraft_fast._native._keyspace cimport storable
+from pyraft_fast._native._msgpack cimport new_reader, new_writer
 from pyraft_fast.machines._values.codecs.base cimport Codec
 from pyraft_fast.machines._values.purpose cimport Purpose
 
-cdef object decode, encode, Unshared
+cdef object decode, encode, PackedArgument, Unshared
 
 
 cdef class ValueType:
@@ -24,6 +25,7 @@ cdef class ValueType:
     cpdef bint is_prepared(self, word) except -1
     cpdef plain(self, value, bint has_zones=*)
     cpdef reply(self, value, bint is_typed, bint has_booleans=*)
+    cpdef pack_reply(self, value)
     cpdef encode_reply(self, value)
     cpdef str name(self, key)
     cpdef key(self, str name)
@@ -33,3 +35,5 @@ cdef class ValueType:
     cdef _bounded(self, bytes stored)
     cpdef encoded(self, value, before, Purpose strictly, Purpose leniently)
     cpdef fetch(self, stored, Purpose purpose=*)
+    cdef bytes _to_bytes(self, value, Purpose purpose)
+    cdef _from_bytes(self, bytes encoded, Purpose purpose)

@@ -19,6 +19,7 @@ from msgspec import inspect as kinds
 from pyraft_fast._commands.state.copies import Unshared
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._keyspace import storable
+from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._values import leaves, notices, plain, tree
 from pyraft_fast.machines._values.codecs import escape_null, mistakes_none, unescape_null
@@ -43,7 +44,8 @@ from pyraft_fast.machines._values.purpose import (
     Purpose,
 )
 from pyraft_fast.machines._values.traits import Traits
-from pyraft_fast.protocol._plain import Encoded
+from pyraft_fast.protocol._answers import PackedAnswer
+from pyraft_fast.protocol._plain import Encoded, PackedArgument, unpack_plain
 from pyraft_fast.protocol.replies import Boolean, as_data
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
@@ -123,6 +125,8 @@ class ValueType:
 
     def data_in(self, word: Any) -> Any:
         """The plain data in a word. Raises DecodeError."""
+        if type(word) is PackedArgument:
+            return word.unpack()
         if type(word) is not str:
             return decode(word[len(PREPARED) :]) if self.is_prepared(word) else word
         if self.kind is bytes:
@@ -141,6 +145,8 @@ class ValueType:
     def names_zone(self, word: Any) -> bool:
         """Whether a Python caller's word may have a named time zone, which `read` refuses."""
         if not self.traits.has_zones or word is None or self.is_prepared(word):
+            return False
+        if type(word) is PackedArgument and not _may_name_zone(word.data):
             return False
         text = word if type(word) is str else repr(word)
         return " 0]" in text or " 1]" in text
@@ -199,6 +205,17 @@ class ValueType:
             data = plain.replace_leaves(data, bool, Boolean if is_exact else int)
         return as_data(data) if type(data) is dict else data
 
+    def pack_reply(self, value: Any) -> PackedAnswer | None:
+        """A Python caller's `reply`, packed in one pass. None unless it is just as declared."""
+        if not (self.traits.packs_answers and self.root.fits(value)):
+            return None
+        out = new_writer(plain.encode_as_answer, True)
+        try:
+            self.root.write(value, out, RETURN)
+        except (TypeError, ValueError, OverflowError):  # such as a number past 64 bits
+            return None
+        return PackedAnswer(out.finish())
+
     def encode_reply(self, value: Any) -> Encoded | None:
         """An answer as it would be stored, which is quicker to send and to read than plain data.
 
@@ -207,7 +224,7 @@ class ValueType:
         if not (self.classes and self.root.fits(value)):
             return None
         try:
-            return Encoded(encode(self.root.lower(value, ENCODE)))
+            return Encoded(self._to_bytes(value, ENCODE))
         except (TypeError, ValueError, OverflowError):  # such as a number past 64 bits
             return None
 
@@ -231,7 +248,9 @@ class ValueType:
         if type(answer) is Unshared:
             return answer.value
         if type(answer) is Encoded:
-            return self.root.lift(decode(answer.data), RECEIVE)
+            return self._from_bytes(answer.data, RECEIVE)
+        if type(answer) is PackedAnswer:
+            return self.root.read(new_reader(answer.data, unpack_plain), RETURN)
         if self.traits.hides_bools:
             answer = plain.replace_leaves(answer, Boolean, bool)
         return self.root.lift(answer, RETURN)
@@ -259,7 +278,7 @@ class ValueType:
         """A member of another enum counts by its name, as it does in a value."""
         if isinstance(key, (Enum, tuple, frozenset)) or type(key) in self.classes:
             with suppress(msgspec.ValidationError):  # no item has such a key
-                return self.fetch(encode(self.root.lower(key, STORE)))
+                return self.fetch(self._to_bytes(key, STORE))
         return key
 
     def _text(self, data: Any) -> str:
@@ -318,11 +337,11 @@ class ValueType:
         if self.is_simple:
             return self._simple(value, strictly)
         try:
-            stored = encode(self.root.lower(value, strictly))
+            stored = self._to_bytes(value, strictly)
         except msgspec.ValidationError:
             if type(before) is not bytes:
                 raise
-            if encode(self.root.lower(value, leniently)) == before:
+            if self._to_bytes(value, leniently) == before:
                 return before
             if self._only_lacks_offsets(before, value):
                 return before
@@ -333,10 +352,10 @@ class ValueType:
 
     def _only_lacks_offsets(self, before: bytes, value: Any) -> bool:
         """Whether a value is as release 0.6 stored it. Looking at it must not count as a change."""
-        if b" 0]" not in before and b" 1]" not in before:
+        if not _may_name_zone(before):
             return False
         with suppress(msgspec.ValidationError, TypeError):
-            return encode(self.root.lower(value, LEGACY_ENCODE)) == before
+            return self._to_bytes(value, LEGACY_ENCODE) == before
         return False
 
     def _bounded(self, stored: bytes) -> bytes:
@@ -356,7 +375,20 @@ class ValueType:
             type(stored) is self.kind or type(stored) not in (bytes, int, float)
         ):
             return stored
-        return self.root.lift(decode(stored) if type(stored) is bytes else stored, purpose)
+        if type(stored) is bytes:
+            return self._from_bytes(stored, purpose)
+        return self.root.lift(stored, purpose)
+
+    def _to_bytes(self, value: Any, purpose: Purpose) -> bytes:
+        out = new_writer(encode, False)
+        self.root.write(value, out, purpose)
+        return out.finish()
+
+    def _from_bytes(self, encoded: bytes, purpose: Purpose) -> Any:
+        source = new_reader(encoded, decode)
+        value = self.root.read(source, purpose)
+        source.finish()
+        return value
 
     def completed(self, stored: Any, encoding: Purpose = ENCODE) -> Any:
         """A stored value with every field in it, so that it depends on no default."""
@@ -366,7 +398,7 @@ class ValueType:
         value = self.fetch(stored, purpose)
         if not purpose.lacks_default:
             return stored
-        completed = encode(self.root.lower(value, encoding))
+        completed = self._to_bytes(value, encoding)
         return completed if self.can_fetch(completed) else stored
 
     def is_misread(self, stored: Any) -> bool:
@@ -390,6 +422,11 @@ class ValueType:
         except msgspec.ValidationError:
             return False
         return True
+
+
+def _may_name_zone(encoded: bytes) -> bool:
+    """See `leaves.lift_zoned`. Looking for a single byte is much quicker, and mostly enough."""
+    return encoded.find(b"]") >= 0 and (encoded.find(b" 0]") >= 0 or encoded.find(b" 1]") >= 0)
 
 
 def _changes_to(old: Any, read: Any, new: Any) -> Any:

@@ -4,6 +4,10 @@ It has two passes. `lower` checks a value and turns it into data that msgspec en
 `lift` turns decoded data back, fills in defaults, and notes what the data lack or have in excess.
 The state, arguments and answers differ only in the `Purpose` of the pass.
 
+`write` and `read` do the same straight to and from msgpack. They only walk through records and
+containers that are just as declared. Every leaf and every irregular part goes to `lower` or `lift`,
+so no rule exists twice.
+
 The layout is msgspec's own wherever it has one. `tree` builds codecs. The kinds that need not be
 compiled are in `rare_codecs`, `model_codecs` and `foreign`.
 """

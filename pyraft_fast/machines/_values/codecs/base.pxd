@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._native._msgpack cimport Reader, Writer
 from pyraft_fast.machines._values.purpose cimport Purpose
 
 
@@ -9,6 +10,8 @@ cdef class Codec:
 
     cpdef lower(self, value, Purpose purpose)
     cpdef lift(self, data, Purpose purpose)
+    cdef write(self, value, Writer out, Purpose purpose)
+    cdef read(self, Reader source, Purpose purpose)
     cpdef bint fits(self, value) except -1
 
 
@@ -16,6 +19,8 @@ cdef class Codec:
 cdef class Checked(Codec):
     cdef readonly Codec inner
     cdef readonly object check, legacy_check
+
+    cdef _check_limits(self, value, Purpose purpose)
 
 
 cpdef shaped_like(value, list items)

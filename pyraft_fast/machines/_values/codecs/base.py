@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from msgspec import ValidationError
 
+from pyraft_fast._native._msgpack import Reader, Writer
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 from pyraft_fast.machines._values.plain import (
     decode,
@@ -61,6 +62,14 @@ class Codec:
         """The value in decoded data. Raises ValidationError."""
         raise NotImplementedError
 
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        """Append the msgpack of the lowered value."""
+        out.put(self.lower(value, purpose))
+
+    def read(self, source: Reader, purpose: Purpose) -> Any:
+        """Lift the value that comes next."""
+        return self.lift(source.take(), purpose)
+
     def fits(self, value: Any) -> bool:
         """Whether a value is certainly just what `lift` would make of its data."""
         return False
@@ -94,10 +103,21 @@ class Checked(Codec):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         data = self.inner.lower(value, purpose)
+        self._check_limits(value, purpose)
+        return data
+
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        self.inner.write(value, out, purpose)
+        self._check_limits(value, purpose)
+
+    def _check_limits(self, value: Any, purpose: Purpose) -> None:
         if purpose.has_limits:
             check = self.legacy_check if purpose.is_legacy else self.check
             check(value)
-        return data
+
+    def read(self, source: Reader, purpose: Purpose) -> Any:
+        value = self.inner.read(source, purpose)
+        return self.check(value) if purpose.has_limits else value
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         value = self.inner.lift(data, purpose)

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 from msgspec import ValidationError
 
+from pyraft_fast._native._msgpack import Reader, Writer
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.codecs.base import (
     LISTED,
@@ -38,7 +39,9 @@ class Choice(Codec):
         Codec.__init__(self)
         self.members = members
         self.tags: dict[Codec, dict[str, Any]] = {}
-        self._classes: dict[type, Codec] = {}
+        self._classes: dict[type, RecordCodec] = {}
+        self._heads: dict[RecordCodec, bytes] | None = None
+        self._named: dict[str, Codec] = {}  # by their value for TAG
         self._scalars: list[Any] = []
         self._arrays: list[Any] = []
         self.maps: list[Any] = []
@@ -68,6 +71,8 @@ class Choice(Codec):
         if tag in self.tags.values():
             raise TypeError("two alternatives have the same name")
         self.tags[member] = tag
+        if not member.tag:
+            self._named[tag[TAG]] = member
 
     def children(self) -> abc.Iterable[Codec]:
         return self.members
@@ -85,6 +90,29 @@ class Choice(Codec):
             raise TypeError(f"{type(value).__name__} is not a member of the declared union")
         codec = self.member(value)
         return self._tagged(codec, codec.lower(value, purpose), None)
+
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        record = self._classes.get(type(value))
+        if record is None or not record.write_regular(
+            self._record_heads()[record], value, out, purpose
+        ):
+            Codec.write(self, value, out, purpose)
+
+    def read(self, source: Reader, purpose: Purpose) -> Any:
+        for record, head in self._record_heads().items():
+            value = record.read_regular(head, source, purpose)
+            if value is not None:
+                return value
+        return Codec.read(self, source, purpose)
+
+    def _record_heads(self) -> dict[RecordCodec, bytes]:
+        """Made on first use, since a record that contains this union gets its fields later."""
+        if self._heads is None:
+            self._heads = {
+                record: record.head_with(self.tags.get(record, record.tag))
+                for record in self._classes.values()
+            }
+        return self._heads
 
     def fits(self, value: Any) -> bool:
         if self.is_foreign:
@@ -113,6 +141,9 @@ class Choice(Codec):
             return self.members[0]  # which says what is wrong
         if len(alike) == 1:
             return alike[0]  # type: ignore[no-any-return]
+        name = data.get(TAG) if type(data) is dict and len(self._named) == len(alike) else None
+        if type(name) is str and name in self._named:
+            return self._named[name]
         for member in alike:
             if self.tags[member].items() <= member.by_name(data).items():
                 return member  # type: ignore[no-any-return]

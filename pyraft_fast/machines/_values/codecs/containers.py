@@ -10,6 +10,7 @@ from typing import Any, Final
 from msgspec import ValidationError
 from msgspec import inspect as kinds
 
+from pyraft_fast._native._msgpack import Reader, Writer
 from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.codecs.base import (
     LISTED,
@@ -46,6 +47,7 @@ class ItemsCodec(Codec):
         self.cls, self.item, self._item = cls, item.bare, item
         self.is_mutable = cls in (list, set, deque)
         self._abstract_at = abstract_at  # only for a `Sequence`, which a tuple fits too
+        self._is_sequence = cls is list or cls is tuple
 
     def children(self) -> abc.Iterable[Codec]:
         return (self.item,)
@@ -66,6 +68,30 @@ class ItemsCodec(Codec):
         except ValidationError as error:
             raise inside(error, f"[{len(items)}]") from None
         return shaped_like(value, items)
+
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        if type(value) is not self.cls or not self._is_sequence:
+            Codec.write(self, value, out, purpose)
+            return
+        at = 0
+        out.begin_array(len(value))
+        try:
+            for at in range(len(value)):
+                self._item.write(value[at], out, purpose)
+        except ValidationError as error:
+            raise inside(error, f"[{at}]") from None
+
+    def read(self, source: Reader, purpose: Purpose) -> Any:
+        count = source.begin_array() if self._is_sequence else -1
+        if count < 0:
+            return Codec.read(self, source, purpose)
+        items: list[Any] = []
+        try:
+            while len(items) < count:
+                items.append(self._item.read(source, purpose))
+        except ValidationError as error:
+            raise inside(error, f"[{len(items)}]") from None
+        return items if self.cls is list else tuple(items)
 
     def fits(self, value: Any) -> bool:
         if type(value) is not self.cls or self.is_foreign:
@@ -122,6 +148,31 @@ class TupleCodec(Codec):
             raise ValidationError(f"Expected `array` of length {len(self._items)}")
         return self._each(data, purpose, False)
 
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        if type(value) is not tuple or len(value) != len(self._items):
+            Codec.write(self, value, out, purpose)
+            return
+        at = 0
+        out.begin_array(len(value))
+        try:
+            for at, codec in enumerate(self._items):
+                codec.write(value[at], out, purpose)
+        except ValidationError as error:
+            raise inside(error, f"[{at}]") from None
+
+    def read(self, source: Reader, purpose: Purpose) -> Any:
+        start = source.position
+        if source.begin_array() != len(self._items):
+            source.rewind(start)
+            return Codec.read(self, source, purpose)
+        items: list[Any] = []
+        try:
+            for codec in self._items:
+                items.append(codec.read(source, purpose))
+        except ValidationError as error:
+            raise inside(error, f"[{len(items)}]") from None
+        return tuple(items)
+
     def fits(self, value: Any) -> bool:
         if type(value) is not tuple or len(value) != len(self._items):
             return False
@@ -150,6 +201,9 @@ class MapCodec(Codec):
         self.is_mutable = True
         self._has_parts = not isinstance(self.key, Scalar)
         self._escapes_null = mistakes_none(self.key)
+        # Such keys are their own data, so no two of them can become one.
+        is_regular = type(self) is MapCodec and type(key) is Scalar and self.key.hint in (str, int)
+        self._key_class = self.key.hint if is_regular else None
 
     def children(self) -> abc.Iterable[Codec]:
         return self.key, self.item
@@ -167,6 +221,38 @@ class MapCodec(Codec):
         if may_merge:
             self.check_keys(value, purpose)
         return data
+
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        if type(value) is not dict or not self._has_regular_keys(value):
+            Codec.write(self, value, out, purpose)
+            return
+        entries = value
+        out.begin_map(len(entries))
+        try:
+            for key, item in entries.items():
+                out.put(key)
+                self._item.write(item, out, purpose)
+        except ValidationError as error:
+            raise inside(error, "[...]") from None
+
+    def _has_regular_keys(self, entries: dict[Any, Any]) -> bool:
+        for key in entries:
+            if type(key) is not self._key_class:
+                return False
+        return self._key_class is not None
+
+    def read(self, source: Reader, purpose: Purpose) -> Any:
+        count = -1 if self._key_class is None else source.begin_map()
+        if count < 0:
+            return Codec.read(self, source, purpose)
+        items = {}
+        try:
+            for _ in range(count):
+                key = self._key.read(source, purpose)
+                items[key] = self._item.read(source, purpose)
+        except ValidationError as error:
+            raise inside(error, "[...]") from None
+        return items
 
     def check_keys(self, value: Any, purpose: Purpose) -> None:
         """Raise TypeError for keys that would come back as one, such as a date and its text."""

@@ -4,12 +4,14 @@
 from __future__ import annotations
 
 import copy
+import sys
 from collections import abc
 from collections.abc import Callable
 from typing import Any, Final
 
 from msgspec import UNSET, ValidationError
 
+from pyraft_fast._native._msgpack import Reader, Writer, new_writer
 from pyraft_fast._native._records import values_in_order
 from pyraft_fast.machines._values import models, notices, records
 from pyraft_fast.machines._values.codecs.base import (
@@ -20,6 +22,7 @@ from pyraft_fast.machines._values.codecs.base import (
 )
 from pyraft_fast.machines._values.plain import (
     descend,
+    encode,
 )
 from pyraft_fast.machines._values.purpose import (
     Purpose,
@@ -32,9 +35,11 @@ GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydanti
 class Slot:
     """A field of a record with its codec."""
 
-    def __init__(self, field: Any, codec: Codec) -> None:
+    def __init__(self, field: Any, codec: Codec, is_positional: bool) -> None:
         self.field, self.codec = field, codec
-        self.name, self.stored_name = field.name, field.stored_name
+        self.name = sys.intern(field.name)  # as the names of attributes are
+        self.stored_name = field.stored_name
+        self.encoded_name = b"" if is_positional else encode(field.stored_name)
         self.shown_name = field.own_name or field.stored_name
 
 
@@ -47,25 +52,42 @@ class RecordCodec(Codec):
         self._class: Any = dict if issubclass(cls, dict) else cls  # of the values
         self._is_model = models.is_model(cls)
         self._takes_any_field = self._is_model and cls.model_config.get("extra") == "allow"
+        config = getattr(cls, "__struct_config__", None)
+        self._forbids_unknown = bool(config and config.forbid_unknown_fields)
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
         self.may_omit = False  # `omit` has to see the fields
         self._takes_init_vars = records.takes_init_vars(cls)
         self.post_init: Any = None
         self.checks, self._is_open = records.checks_of(cls), records.takes_attributes(cls)
+        self._has_fields_in_dict = records.has_fields_in_dict(cls)
         self.set_fields([])
 
     def set_fields(self, fields: list[tuple[Any, Codec]]) -> None:
         """Give it its fields, which may refer to this very codec."""
         self.fields = [(field, codec.bare) for field, codec in fields]
-        self._slots = [Slot(field, codec) for field, codec in fields]
-        self._names = tuple([field.name for field, _ in fields])
+        self._slots = [Slot(field, codec, self.is_array) for field, codec in fields]
+        self._names = tuple([slot.name for slot in self._slots])
+        self._head = self.head_with(self.tag)
         self._known = {TAG, GIVEN, *self.tag, *[field.stored_name for field, _ in fields]}
         self._blank = dict.fromkeys(self._names)
         self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
         self.stored_names = {
             field.own_name: field.stored_name for field, _ in fields if field.own_name
         }
+
+    def head_with(self, tag: dict[str, Any]) -> bytes:
+        """The msgpack that comes before the first field."""
+        out = new_writer(encode, False)
+        if self.is_array:
+            out.begin_array(len(tag) + len(self._slots))
+        else:
+            out.begin_map(len(tag) + len(self._slots))
+        for name, value in tag.items():
+            if not self.is_array:
+                out.put(name)
+            out.put(value)
+        return out.finish()
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]
@@ -172,7 +194,7 @@ class RecordCodec(Codec):
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
         if purpose.is_strict or purpose.is_call:
-            self._check_whole(value, data, purpose)
+            self._check_whole(value, len(data), purpose)
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default
@@ -181,14 +203,75 @@ class RecordCodec(Codec):
             purpose.carrier.lowered(self, value, data)
         return tuple(data.values()) if self.is_array else data
 
-    def _check_whole(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        if not self.write_regular(self._head, value, out, purpose):
+            Codec.write(self, value, out, purpose)
+
+    def write_regular(self, head: bytes, value: Any, out: Writer, purpose: Purpose) -> bool:
+        """Write an instance that has just the declared fields. Returns False for other values."""
+        items = self._regular_items(value, purpose)
+        if items is None:
+            return False
+        at = 0
+        out.put_encoded(head)
+        try:
+            for at, slot in enumerate(self._slots):
+                out.put_encoded(slot.encoded_name)
+                slot.codec.write(items[at], out, purpose)
+        except ValidationError as error:
+            raise inside(error, f".{self._slots[at].shown_name}") from None
+        if purpose.is_strict or purpose.is_call:
+            self._check_whole(value, len(items), purpose)
+        if self.has_extras:
+            self.lower_extras(value, {}, purpose)  # for its warnings
+        return True
+
+    def _regular_items(self, value: Any, purpose: Purpose) -> list[Any] | None:
+        if type(value) is not self._class or self.is_recursive or purpose.carrier is not None:
+            return None
+        if purpose.is_shown or purpose.is_key or (purpose.is_call and self._is_model):
+            return None
+        if self.has_extras and value.__pydantic_extra__:
+            return None
+        items = self._items_of(value)
+        if self.may_omit and not purpose.is_legacy:
+            self.omit(value, items, purpose)
+        for item in items:
+            if item is UNSET:
+                return None
+        return items
+
+    def read(self, source: Reader, purpose: Purpose) -> Any:
+        record = self.read_regular(self._head, source, purpose)
+        return Codec.read(self, source, purpose) if record is None else record
+
+    def read_regular(self, head: bytes, source: Reader, purpose: Purpose) -> Any:
+        """Read data that have just the declared fields, in order. Returns None for other data."""
+        if self.is_recursive or purpose.carrier is not None or purpose.is_strict or purpose.is_call:
+            return None
+        start = source.position
+        if not source.take_if(head):
+            return None
+        fields = self._blank.copy()
+        try:
+            for slot in self._slots:
+                if not source.take_if(slot.encoded_name):
+                    source.rewind(start)
+                    return None
+                fields[slot.name] = slot.codec.read(source, purpose)
+        except ValidationError as error:
+            raise inside(error, f".{slot.stored_name}") from None
+        record = fields if self._rebuild is None else self._rebuild(fields)
+        return self.lift_extras(record, {}) if self.has_extras else record
+
+    def _check_whole(self, value: Any, field_count: int, purpose: Purpose) -> None:
         """Refuse a record that would come back changed, or warn about what is left behind."""
         if purpose.is_strict:
             for check in self.checks:
                 check(value)
         if self._is_model and value.__pydantic_extra__ and not purpose.is_legacy:
             self.check_extras(value.__pydantic_extra__)
-        if self._class is dict and len(value) > len(data):
+        if self._class is dict and len(value) > field_count:
             notices.warn_undeclared(self.cls, value.keys() - self._blank.keys())
         elif self._is_open and len(value.__dict__) > len(self._slots):
             notices.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
@@ -219,6 +302,10 @@ class RecordCodec(Codec):
 
     def _items_of(self, value: Any) -> list[Any]:
         """The values of an instance's fields, with UNSET for those that it lacks."""
+        if self._has_fields_in_dict:
+            items = values_in_order(value.__dict__, self._names)
+            if items is not None:
+                return items
         if not (self._is_model or self._class is dict):
             return [getattr(value, slot.name, UNSET) for slot in self._slots]
         entries = value.__dict__ if self._is_model else value
@@ -262,13 +349,14 @@ class RecordCodec(Codec):
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         """Lift an argument, which the class may refuse."""
-        record, entries = self.make(self.lift_fields(data, purpose)), self.by_name(data)
+        record = self.make(self._lift_fields(data, purpose))
+        entries = self.by_name(data)
         if purpose.is_text:
             notices.warn_unconverted(self.cls)
         for name, tag in self.tag.items():
             if entries.get(name, tag) != tag:
                 raise ValidationError(f"Invalid value {entries[name]!r:.100} - at `$.{name}`")
-        if getattr(getattr(self.cls, "__struct_config__", None), "forbid_unknown_fields", False):
+        if self._forbids_unknown:
             known = {*self.tag, *self.stored_names, *[slot.stored_name for slot in self._slots]}
             for name in entries.keys() - known:
                 raise ValidationError(f"Object contains unknown field `{name}`")

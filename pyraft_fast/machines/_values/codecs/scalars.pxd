@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._native._msgpack cimport Reader, Writer, is_decimal
 from pyraft_fast.machines._values.codecs.base cimport Codec, shaped_like
 from pyraft_fast.machines._values.purpose cimport Purpose
 
@@ -10,14 +11,16 @@ cdef class Scalar(Codec):
     cdef readonly object hint, infos, place
     cdef readonly bint hides_bools
     cdef dict _members
-    cdef frozenset _classes
-    cdef object _first, _decode, _decode_strictly
+    cdef set _classes, _unspelled, _readable_zones
+    cdef bint _has_datetime, _has_decimal
+    cdef object _first, _verbatim, _decode, _decode_strictly
 
     cdef _lower_undeclared(self, value, Purpose purpose)
     cdef bint _becomes_float(self, value) except -1
     cdef _spelled(self, value, Purpose purpose)
     cdef _spelled_datetime(self, value, Purpose purpose)
     cdef _check_readable(self, value, data, Purpose purpose)
+    cdef _check_zone(self, value, data, Purpose purpose)
     cdef _lift_text(self, str text, Purpose purpose)
 
 

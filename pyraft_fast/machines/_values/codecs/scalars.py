@@ -3,17 +3,18 @@
 
 from __future__ import annotations
 
-import re
 from collections import abc
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from typing import Any, Final
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import msgspec
 from msgspec import inspect as kinds
 
+from pyraft_fast._native._msgpack import Reader, Writer, is_decimal
 from pyraft_fast.machines._values import leaves, models, notices
 from pyraft_fast.machines._values.codecs.base import (
     LISTED,
@@ -40,7 +41,7 @@ CLASSES: Final = {
     kinds.TimeType: time, kinds.TimeDeltaType: timedelta, kinds.DecimalType: Decimal,
     kinds.UUIDType: UUID,
 }  # fmt: skip
-DECIMAL: Final = re.compile(r"-?([0-9]+(\.[0-9]+)?(E[+-][0-9]{1,9})?|Infinity)")  # as `str` has it
+SPELLED: Final = (float, datetime, Decimal, time)  # other values are their own data
 
 
 def _alternatives_of(hint: Any) -> list[Any]:
@@ -81,8 +82,13 @@ class Scalar(Codec):
                 self._members.update(zip(part.values, part.values, strict=True))
             elif type(part) in CLASSES:
                 classes.add(CLASSES[type(part)])
-        self._classes = frozenset(classes)
+        self._classes = classes
+        self._unspelled = {kind for kind in classes if not issubclass(kind, SPELLED)}
+        self._has_datetime = datetime in classes
+        self._has_decimal = Decimal in classes
+        self._readable_zones: set[ZoneInfo] = set()
         self._first = next(iter([kind for kind in (str, int, bytes) if kind in classes]), None)
+        self._verbatim = self._first if type(self) is Scalar else None  # passes in both directions
         self.is_mutable = self.allows(kinds.AnyType, kinds.ByteArrayType)
         self.hides_bools = self.allows(kinds.AnyType) or (
             bool in classes and len(classes - {type(None)}) + len(self._members) > 1
@@ -94,9 +100,16 @@ class Scalar(Codec):
         """Whether one of the alternatives is of these kinds."""
         return any([isinstance(info, wanted) for info in self.infos])  # noqa: C419
 
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        out.put(value if type(value) is self._verbatim else self.lower(value, purpose))
+
+    def read(self, source: Reader, purpose: Purpose) -> Any:
+        data = source.take()
+        return data if type(data) is self._verbatim else self.lift(data, purpose)
+
     def lower(self, value: Any, purpose: Purpose) -> Any:
         kind = type(value)
-        if kind is self._first:
+        if kind is self._first or kind in self._unspelled:
             return value
         if kind not in self._classes:
             return self._lower_undeclared(value, purpose)
@@ -104,8 +117,17 @@ class Scalar(Codec):
             return value
         data = self._spelled(value, purpose)
         if kind is datetime and purpose.is_strict and data is not value:
-            self._check_readable(value, data, purpose)  # its zone may be unknown
+            self._check_zone(value, data, purpose)
         return data
+
+    def _check_zone(self, value: Any, data: Any, purpose: Purpose) -> None:
+        """Raise ValidationError for a time that could not be read. A zone's name is tried once."""
+        zone = value.tzinfo
+        if type(zone) is ZoneInfo and zone in self._readable_zones:
+            return
+        back = self.lift(decode(encode(data)), purpose)
+        if type(zone) is ZoneInfo and back.tzinfo is zone:
+            self._readable_zones.add(zone)
 
     def _lower_undeclared(self, value: Any, purpose: Purpose) -> Any:
         """Lower a value whose class the type does not name."""
@@ -149,7 +171,7 @@ class Scalar(Codec):
             if int in self._classes and value.is_integer():  # 1.0 equals 1
                 return int(value)
             return value + 0.0  # and -0.0 equals 0.0
-        if isinstance(value, datetime):
+        if type(value) is not Decimal and isinstance(value, datetime):  # a miss is slow
             return self._spelled_datetime(value, purpose)
         if isinstance(value, Decimal):
             if value.is_nan() and not purpose.is_answer:
@@ -188,7 +210,7 @@ class Scalar(Codec):
         kind = type(data)
         if kind is self._first or kind in self._classes:
             return data
-        if (kind is str or kind is int) and data in self._members:
+        if self._members and (kind is str or kind is int) and data in self._members:
             return self._members[data]
         if kind is str and (value := self._lift_text(data, purpose)) is not None:
             return value
@@ -202,18 +224,18 @@ class Scalar(Codec):
 
     def _lift_text(self, text: str, purpose: Purpose) -> Any:
         """The value of a text that msgspec would misread, or None."""
-        if datetime in self._classes:
+        if self._has_datetime:
             if purpose.has_zones and text.endswith("]"):
                 return leaves.lift_zoned(text, purpose)
             if text[10:11] == leaves.FOLDED and not purpose.is_text:
                 return leaves.lift_folded(self._decode(encode(text)))
         if purpose.is_answer and bytes in self._classes:  # it came over a connection
             return text.encode("utf-8", "surrogateescape")
-        if Decimal in self._classes and not purpose.is_text:
+        if self._has_decimal and not purpose.is_text:
             # In `Decimal | float`, msgspec would make a float of "19.90". But a connection turns
             # an `int` into text too.
             may_be_int = not purpose.is_stored and int in self._classes
-            if DECIMAL.fullmatch(text) and not (may_be_int and text.lstrip("-").isdigit()):
+            if is_decimal(text) and not (may_be_int and text.lstrip("-").isdigit()):
                 return Decimal(text)
         return None
 

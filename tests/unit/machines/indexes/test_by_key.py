@@ -1,9 +1,12 @@
-"""`Index.by_key`, with which a job walks a dict."""
+"""`Index.by_key`: pages, prefixes and ranges of the keys."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from datetime import date
+from decimal import Decimal
+from itertools import product
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -68,6 +71,77 @@ def test_a_write_sees_its_own_keys() -> None:
     "query",
     [lambda order: order.keys(low=2), lambda order: order[1].count(), lambda order: order.get(1)],
 )
-def test_a_bound_is_refused_rather_than_ignored(query: Any) -> None:
+@pytest.mark.parametrize("kind", [int | str, frozenset[int], tuple[int, ...]])
+def test_keys_without_an_order_refuse_a_bound(kind: Any, query: Any) -> None:
+    with pytest.raises(TypeError, match="has no order"):
+        walking(kind, int)(lambda m: query(m.order))
+
+
+def test_a_write_of_an_old_log_still_gets_no_range() -> None:
+    run = Bench(machine({"t": dict[int, int]}, {"order": Index.by_key("t")}), level=4)
     with pytest.raises(TypeError, match="look the key up in its dict"):
-        walking(int, int)(lambda m: query(m.order))
+        run(lambda m: m.order.keys(low=2))
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        [-(2**70), -3, 9, 10, 2**60 + 1],
+        ["", "a", "a" * 300, "ab", "é", "😀"],
+        [Decimal("-0.1"), Decimal("9.50"), Decimal(10)],
+        [date(1999, 1, 1), date(2026, 1, 9), date(2026, 1, 10)],
+    ],
+)
+def test_a_range_of_keys_is_inclusive(keys: list[Any]) -> None:
+    run = walking(type(keys[0]), int)
+    run(lambda m: m.t.update(dict.fromkeys(keys[::2], 7)))
+
+    def check(m: Any) -> None:
+        m.t[keys[1]] = 7
+        for low, high in product(keys, keys):
+            assert m.order.keys(low, high) == sorted(key for key in m.t if low <= key <= high)
+            assert m.order.count(high=high) == sum(key <= high for key in m.t)
+            assert m.order.get(low) == m.order[low].get() == m.t.get(low)
+        assert not m.order[None]
+
+    run(check)
+
+
+class Place(NamedTuple):
+    shop: str
+    order: int
+    line: int
+
+
+@pytest.mark.parametrize(("kind", "make"), [(tuple[str, int, int], tuple), (Place, Place._make)])
+def test_a_subscript_selects_a_prefix_of_tuple_keys(kind: Any, make: Any) -> None:
+    keys = [*map(make, product(["a", "ab"], [1, 9, 10, 11], [1, 2]))]
+    run = walking(kind, int)
+    run(lambda m: m.t.update({key: key[2] for key in reversed(keys)}))
+
+    def check(m: Any) -> None:
+        assert m.order["a"].keys() == keys[:8]
+        assert m.order["a", 1].keys() == m.order["a"][1].keys() == keys[:2]
+        assert m.order["a"].keys(low=9, high=10, reverse=True) == keys[5:1:-1]
+        assert m.order.keys(low=("a", 11), high=("ab", 1, 1)) == keys[6:9]
+        assert m.order.get(("ab", 9, 2)) == 2
+        page = m.order["ab"].page_items(limit=5)
+        assert [key for key, _ in m.order["ab"].page_items(after=page.next).items] == keys[13:]
+        with pytest.raises(TypeError, match="its keys has another type"):
+            m.order[1].count()
+        with pytest.raises(TypeError, match="fewer fields"):
+            m.order["a", 1, 1, 1]
+
+    run(check)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "advice"),
+    [(iter, "values"), (len, "count"), (sorted, "values"), (lambda lines: 1 in lines, "values")],
+)
+def test_a_selection_says_how_to_loop_and_count(mistake: Any, advice: str) -> None:
+    run = walking(tuple[int, int], int)
+    run(lambda m: m.t.update({(1, 2): 3}))
+    with pytest.raises(TypeError, match=rf"order\[\.\.\.\]\.{advice}\(\)"):
+        run(lambda m: mistake(m.order[1]))
+    assert run(lambda m: getattr(m.order[1], advice)()) in ([3], 1)

@@ -143,14 +143,14 @@ def test_a_loop_that_removes_keys_goes_on_and_warns_once(
     assert caplog.text.count("m.a during a loop") == 1
 
 
-@pytest.mark.parametrize("key", [(1, 2), (-1, 0), (2**64, -(2**70))])
-def test_a_pair_of_integers_has_the_same_name_on_the_short_way(key: tuple[int, int]) -> None:
+@pytest.mark.parametrize("key", [(1, 2), (-1, 0), (2**64, -(2**70)), ("null", 1), ('é"\\\n', "")])
+def test_a_plain_pair_has_the_same_name_on_the_short_way(key: Any) -> None:
     def check(m: Any) -> None:
         name = m.t.names.name(key)
-        assert m.t.integer_parts == 2 and m.t.name_of(key) == m.t.find_name(key) == name
+        assert m.t.plain_parts and m.t.name_of(key) == m.t.find_name(key) == name
         assert m.t.key_of(name) == m.t.names.key(name) == key
 
-    Bench(machine({"t": dict[tuple[int, int], int]}))(check)
+    Bench(machine({"t": dict[tuple[type(key[0]), type(key[1])], int]}))(check)
 
 
 @pytest.mark.parametrize("at", [0, 2, -1, -3, slice(1, None)])
