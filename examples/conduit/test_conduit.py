@@ -138,6 +138,16 @@ def test_an_import_can_be_repeated_and_leaves_its_ids_taken(web, cluster):
     assert web.get("/articles/article-7").json()["article"]["body"] == tables["articles"][6]["body"]
 
 
+def test_a_time_on_a_whole_second_has_a_fraction(web, cluster):
+    for table, rows in make_tables(1).items():
+        cluster[Conduit].load(table, "\n".join(map(json.dumps, rows)).encode())
+    article = web.get("/articles/article-1").json()["article"]
+    (preview,) = web.get("/articles").json()["articles"]
+    (comment,) = web.get("/articles/article-1/comments").json()["comments"]
+    for answer in article, preview, comment:
+        assert answer["createdAt"] == answer["updatedAt"] == "2022-01-01T00:40:00.000000Z"
+
+
 def test_a_server_without_a_majority_says_so(web, cluster):
     with cluster.cut(2, 3):
         assert web.get("/tags").status_code == 503

@@ -1,9 +1,18 @@
 """The API's requests and answers. Commands use the same classes, so routes only pass them on."""
 
-from datetime import datetime
+from datetime import datetime, timezone
+from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, PlainSerializer
 from pydantic.alias_generators import to_camel
+
+
+def format_time(time: datetime) -> str:
+    """RealWorld's clients expect a fraction, which pydantic leaves out on a whole second."""
+    return time.astimezone(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+
+Timestamp = Annotated[datetime, PlainSerializer(format_time, when_used="json")]
 
 
 class Schema(BaseModel):
@@ -63,8 +72,8 @@ class Preview(Schema):
     title: str
     description: str
     tag_list: list[str]
-    created_at: datetime
-    updated_at: datetime
+    created_at: Timestamp
+    updated_at: Timestamp
     favorited: bool
     favorites_count: int
     author: Profile
@@ -86,6 +95,6 @@ class NewComment(Schema):
 class CommentView(Schema):
     id: int
     body: str
-    created_at: datetime
-    updated_at: datetime
+    created_at: Timestamp
+    updated_at: Timestamp
     author: Profile
