@@ -90,7 +90,7 @@ def _flag_file(argv: Sequence[str]) -> Iterator[str]:
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
     gc.set_threshold(*GC_THRESHOLDS)  # before the imports, which create little garbage
-    from pyraft_fast._config.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser, join_lists
+    from pyraft_fast._config.flags import REDIS_FLAGS, FlagParser, join_lists
     from pyraft_fast.raft import node_of, parse_default_args
 
     parser = FlagParser(
@@ -101,7 +101,6 @@ def run_node(argv: Sequence[str]) -> int:
         allow_abbrev=False,
         advice=REDIS_FLAGS,
     )
-    parser.set_defaults(raft_default_address=LOCAL_ADDRESS)
     parser.add_argument(
         "--check",
         dest="raft_check",

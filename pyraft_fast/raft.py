@@ -296,7 +296,7 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
         file = directives.read_configuration(args.raft_config, args.raft_given)
         _put(args, file.values)
     if args.addr is None and not args.ensemble:  # a member of a cluster must say where it is
-        args.addr = getattr(args, "raft_default_address", None)
+        args.addr = LOCAL_ADDRESS
     if args.addr is None:
         raise ConfigError(f"give the node an address, as in -a {LOCAL_ADDRESS}")
     args.ensemble_map = parse_ensemble(args.ensemble)
@@ -308,6 +308,7 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
         return settings, []
     if (secret := directives.protect_peer_port(file, settings)) is not None:
         _put(args, {"cluster_secret": secret})
+        settings.cluster_secret = secret
     directives.check_folder(file, settings)
     directives.warn_of_redis_data(file, settings)
     return settings, file.warnings
@@ -445,7 +446,7 @@ def make_default_node(
     if parser is None:
         parser = FlagParser(
             prog=variable,
-            usage="%(prog)s -a IP:PORT [-i ID] [-e LIST] [--dir FOLDER] [FLAG ...]",
+            usage="%(prog)s [-a IP:PORT] [-i ID] [-e LIST] [--dir FOLDER] [FLAG ...]",
             description="A node of a replicated Redis-like store.",
             advice=REDIS_FLAGS,
         )

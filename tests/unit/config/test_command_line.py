@@ -81,6 +81,24 @@ def test_a_bare_command_takes_port_5010_and_tells_of_the_next_port(
     assert "127.0.0.1:5010" in text and "port + 1" in text
 
 
+def test_a_program_without_flags_has_the_address_of_the_command(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    assert raft.make_default_node(argv=[]).settings.addr == "127.0.0.1:5010"
+
+
+def test_a_check_does_not_call_a_closed_port_open(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(cli.gc, "set_threshold", lambda *_: None)
+    file = tmp_path / "redis.conf"
+    file.write_text(f"bind 0.0.0.0\nrequirepass sesame\ndir {tmp_path}\n")
+    text = said(f"--check {file} -a 127.0.0.1:5010", capsys)[1]
+    assert "other nodes cannot join" in text and "anyone" not in text
+
+
 def test_listed_nodes_on_neighbouring_ports_are_warned_of(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
