@@ -23,6 +23,7 @@ from pyraft_fast._tools.replay.differences import TEXT, Held, held_by, pack_valu
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 from pyraft_fast._tools.replay.tracer import Function
 from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
+from pyraft_fast.testing._breakpoints import skipping_breakpoints
 
 ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr
 EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
@@ -111,7 +112,11 @@ class Recorder:
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()
-            answer = self._run(row, node, words)
+            if self.number < len(self._history.done):
+                with skipping_breakpoints():
+                    answer = self._run(row, node, words)
+            else:
+                answer = self._run(row, node, words)
             done = CommandResult(row.name, packed(answer), *self._inspect(touching))
             self._history.take(self.number, self._where, [unpinned(words[0]), *words[1:]], done)
             self.number += 1

@@ -15,6 +15,7 @@ from multiprocessing.connection import Connection
 from typing import Any, Final
 
 from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast.testing._breakpoints import skipping_breakpoints
 
 END: Final = b""
 FAILED: Final = b"failed"
@@ -108,4 +109,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with skipping_breakpoints():
+        main()
