@@ -290,6 +290,11 @@ class DispatchTable:
             self._versions.changed()
         return worker
 
+    @property
+    def has_used_program(self) -> bool:
+        """Whether the log has needed the program's code since `used_anew`."""
+        return bool(self._versions.used)
+
     def used_anew(self) -> None:
         """A snapshot begins: start recording which handler versions the log uses after it."""
         self._versions.used.clear()

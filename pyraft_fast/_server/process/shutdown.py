@@ -154,7 +154,7 @@ class ShutdownSequence:
     def _write_last(self) -> None:
         """Write a last snapshot if needed, so that a newer program replays no old commands."""
         service, shard = self._service, self._shard
-        is_needed = bool(shard.versions.used) and self._state.is_whole() and not shard.stall
+        is_needed = self._saving.replay_needs_program and self._state.is_whole() and not shard.stall
         service.writes_last = is_needed and self._link.process is not None
         if not service.writes_last:
             self._end()

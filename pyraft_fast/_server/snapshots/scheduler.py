@@ -32,6 +32,7 @@ from pyraft_fast.future import Future
 logger = get_logger(__name__)
 
 LATER_SECONDS: Final = 0.05  # before checking again whether a snapshot can start
+CHEAP_SHARE: Final = 0.2
 NO_GROWTH: Final = LogGrowth(0, 0, 0, 0.0)
 
 
@@ -69,6 +70,19 @@ class SnapshotScheduler:
         self._wanted: list[Waiter] = []  # need a snapshot that starts after their request
         self._pauses = 0  # that the snapshot which is due has made for other nodes
         self._is_pausing = False
+        # A snapshot that was to cover commands of the program is unfinished, or has failed.
+        self._owes_program = False
+
+    @property
+    def replay_needs_program(self) -> bool:
+        """Whether a start from the newest snapshot would run code of this program."""
+        return self._owes_program or self._rows.has_used_program
+
+    def write_if_cheap(self) -> None:
+        """Start a snapshot, unless they would take more than a small share of the time."""
+        age_seconds = self._system.wall_ms() / 1000 - self.seconds
+        if not self.writer.busy and self.writer.last_seconds <= CHEAP_SHARE * age_seconds:
+            self.ask()
 
     def write_if_due(self) -> None:
         """Start a snapshot if the log has grown enough since the last one."""
@@ -102,6 +116,7 @@ class SnapshotScheduler:
         self._pauses = 0
         self.writer.wait(waiters)
         self.writer.restart = self._write_again
+        self._owes_program = self.replay_needs_program
         self._rows.used_anew()
         self._inside = LogGrowth(*self._applier.behind(self.index), self._replay_cost.update())
         self.writer.start(self._applier.meta(self._link.cluster), self._store.dump_items)
@@ -162,6 +177,7 @@ class SnapshotScheduler:
         fail_all(wanted, error)
 
     def _taken(self, path: str, index: int, term: int) -> None:
+        self._owes_program = False
         self._applier.discount(self._inside.commands, self._inside.nbytes)
         self._replay_cost.discount(self._inside.seconds)
         self.known(index)
