@@ -85,6 +85,8 @@ def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
         for field in ("migration", "problem", "backup"):
             if machine[field]:
                 yield f"  {field}: {machine[field]}"
+        if removed := machine.get("removed"):
+            yield f"  removed fields that may still have data: {', '.join(removed)}"
     for name, version in report["handlers"].items():
         yield f"handler {name}: version {version}"
     for name, nids in report["refused"].items():

@@ -98,3 +98,14 @@ def stored_version(databases: Databases, machine: str) -> int:
     """The version of a machine's state, with or without an entry; 0 if it has no state yet."""
     stated = entry_of(databases, machine).version or databases.enter(machine).data.get(VERSION)
     return stated or int(any(store.data for store in stores_of(databases, machine)))
+
+
+def removed_with_data(databases: Databases, machine: str) -> list[str]:
+    """The paths of the removed fields that may still have data, such as "users[].phone"."""
+    filled = {store.number for store in stores_of(databases, machine) if store.data}
+    paths = []
+    for path in sorted(entry_of(databases, machine).removed):
+        field = re.split(r"[.[]", path)[0]
+        if f"{machine}.{field}" in filled or field in databases.enter(machine).data:
+            paths.append(path)
+    return paths

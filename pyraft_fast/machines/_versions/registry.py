@@ -392,6 +392,7 @@ class Registry(MachineVersions):
                 "migration": self._doing(name, entry),
                 "problem": entry.problem or conflict,
                 "backup": entry.backup,
+                "removed": catalog.removed_with_data(databases, name),
             }
         return {**self.cluster.overview(), "machines": machines}
 
