@@ -84,6 +84,7 @@ class CallSupervisor:
         self._read_watch = watchdog.read_watch
         self._write_watch = watchdog.write_watch
         self._mark = CallMark(bytearray(MARK_BYTES))
+        watchdog.on_debugger = self._clear_mark
         self._serial = 0
         self._names: dict[str, str] = {}
         self._log_at = 0.0
@@ -123,6 +124,10 @@ class CallSupervisor:
             if suspect.is_endless:  # it has reached that limit of 1 ms
                 self._mark.set_ran_ms(1)
         self._mark = CallMark(bytearray(MARK_BYTES))
+
+    def _clear_mark(self) -> None:
+        """Keep a call that is being debugged from suspicion. The watchdog's thread calls this."""
+        self._mark.clear()
 
     def forked(self) -> None:
         """A write's child must end with that write, or it would go on as a copy of the node."""

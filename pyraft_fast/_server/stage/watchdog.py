@@ -3,6 +3,8 @@
 After a second, it logs the command and the line that it is at. A `Policy` says what else happens
 to each kind of command. One that keeps the GIL stops this thread too. If that is a write, other
 nodes take over; see `takeover`.
+
+A command's time starts over when a debugger lets it go on.
 """
 
 from __future__ import annotations
@@ -27,6 +29,9 @@ SLOW_SECONDS: Final = 1.0
 WARN_SECONDS: Final = 10.0  # between warnings about slow calls of one command
 GRACE_SECONDS: Final = 0.5  # for an interrupted write to end
 NO_LIMIT: Final = 0
+# The module and function in which a debugger waits for its user. ipdb builds on pdb, and PyCharm
+# and VS Code on pydevd.
+DEBUGGER_WAITS: Final = {("pdb", "interaction"), ("pydevd", "do_wait_suspend")}
 
 
 class Policy(NamedTuple):
@@ -72,6 +77,9 @@ class Watchdog:
         self._settings = settings
         self._system = system
         self._warn_at: dict[tuple[Policy, str], float] = {}
+        self._debugged_at = float("-inf")
+        # Called in the watchdog's thread while a debugger holds a command.
+        self.on_debugger: Callable[[], None] = lambda: None
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -86,6 +94,7 @@ class Watchdog:
         }
         name = f"pyraft-watchdog-{self._host.nid}"
         thread = threading.Thread(target=self._run, args=(watches,), name=name, daemon=True)
+        vars(thread)["pydev_do_not_trace"] = True  # or pydevd pauses it along with the command
         try:
             thread.start()
         except RuntimeError as error:
@@ -114,6 +123,10 @@ class Watchdog:
     def _check(self, watch: Watch, policy: Policy) -> None:
         now = self._system.monotonic()
         command, seconds = watch.sample(now)
+        if command and _is_in_debugger(watch):
+            self._debugged_at = now
+            self.on_debugger()
+        seconds = min(seconds, now - self._debugged_at)
         seconds_max = policy.seconds_max(self._settings)
         if policy.holds_up_cluster:
             if self.write_watch.hung:
@@ -139,6 +152,17 @@ class Watchdog:
             "restart this node"
         )
         self._host.log_error(self.write_watch.hung)
+
+
+def _is_in_debugger(watch: Watch) -> bool:
+    if not any(module in sys.modules for module, _ in DEBUGGER_WAITS):
+        return False
+    frame = sys._current_frames().get(watch.thread)
+    while frame is not None:
+        if (frame.f_globals.get("__name__"), frame.f_code.co_name) in DEBUGGER_WAITS:
+            return True
+        frame = frame.f_back
+    return False
 
 
 def _current_line(watch: Watch) -> str:
