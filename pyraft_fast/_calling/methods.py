@@ -21,7 +21,7 @@ from pyraft_fast._commands.machine_call import PROGRAM, machine_call, with_words
 from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.machine import Machine, check_class
 from pyraft_fast.machines._classes.shape import Method, shape_of
 from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
 from pyraft_fast.machines._versions.release import classes_of
@@ -35,6 +35,7 @@ class Calls:
     """The commands of one machine. A type checker sees the machine's class in its place."""
 
     def __init__(self, kind: type[Machine], ask: Ask) -> None:
+        check_class(kind)
         self._kind = kind
         self._ask = ask
 

@@ -16,6 +16,7 @@ from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.state.view import DataView
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._development import is_under_dev, report_sources
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._node.never_started import cancel_reminder
@@ -180,6 +181,8 @@ class Lifecycle(DataView):
         if self.engine.running or self.engine.remote is not None:
             return
         check_host()
+        if is_under_dev():
+            report_sources()
         if unused := [name for name in PYRAFT_INTERNALS if callable(getattr(self, name, None))]:
             self.log_warn(
                 f"nothing calls {', '.join(unused)} of pyraft here, since Raft runs in another "

@@ -12,15 +12,16 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._legacy.machines.earlier_rules import rules_of
 from pyraft_fast._legacy.machines.levels import EarlierLevels
-from pyraft_fast.errors import ConfigError, TryAgain
+from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.machine import Machine, check_class
 from pyraft_fast.machines._classes.savepoints import EarlierMachine, OtherMachine
 from pyraft_fast.machines._classes.shape import Method, Shape, shape_of
 from pyraft_fast.machines._command import MachineCommand, waiting
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.runner import CommandRun
 from pyraft_fast.machines._feed.feed import Feed
+from pyraft_fast.machines._preview import preview
 from pyraft_fast.machines._state.attributes import reset_caches
 from pyraft_fast.machines._state.tables import StoredFields
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
@@ -88,10 +89,12 @@ class Machines:
     def add(self, *kinds: type[Machine]) -> None:
         """Add machines to the node. Raises ConfigError for an invalid class."""
         for kind in kinds:
-            if not (isinstance(kind, type) and issubclass(kind, Machine)) or kind is Machine:
+            check_class(kind)
+            if kind is Machine:
                 raise ConfigError(f"{kind!r} is not a subclass of Machine")
             if kind in self._known:
                 continue
+            self._refuse_redefined(kind)
             for other in self._known:
                 if other.machine_name == kind.machine_name:
                     raise ConfigError(
@@ -100,6 +103,16 @@ class Machines:
                         f"{kind.__name__}(Machine, name='other')"
                     )
             self._add(kind)
+
+    def _refuse_redefined(self, kind: type[Machine]) -> None:
+        for other in self._known:
+            is_namesake = (other.__module__, other.__name__) == (kind.__module__, kind.__name__)
+            if is_namesake and other.machine_name == kind.machine_name:
+                raise ConfigError(
+                    f"{kind.__name__} was defined again, as when a notebook repeats a cell, and "
+                    "this node has the earlier class: call node.shutdown() and node.join(), and "
+                    "create a new node, which finds the data in the same folder"
+                )
 
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]
@@ -196,6 +209,8 @@ class Machines:
         """This node's instance of a class. Raises ConfigError if it has none."""
         machine = self._known.get(kind)
         if machine is None:
+            check_class(kind)
+            self._refuse_redefined(kind)
             raise ConfigError(
                 f"this node has no machine {kind.__name__}: list it when you create the node, as "
                 f"in Node(..., machines=[{kind.__name__}])"
@@ -225,6 +240,17 @@ class Machines:
         """Call `submit`, so that this program's call gets its own meaning or is refused."""
         words[0] = self.pinned_names[words[0]]
         return submit(words)
+
+    def preview(self, name: str, part: str, offset: int, key: str | None) -> Any:
+        """Some of a machine's state, for the status page. Call it in a read."""
+        if name not in self.versions.lineages:
+            raise CommandError(f"this node has no machine {name!r:.100}")
+        release = self.versions.lineages[name].newest
+
+        def state(machine: Machine) -> Any:
+            return preview(release, part, offset, key)
+
+        return self.reading(release.shape.kind, state)()
 
     def reading(
         self,

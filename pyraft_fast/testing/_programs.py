@@ -11,7 +11,7 @@ from pyraft_fast._commands.handlers.signatures import adapted
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.table import CALLBACKS, checked_entry
 from pyraft_fast.errors import ConfigError, RaftException
-from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.machine import Machine, check_class
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._importer import MAIN, find, load
 from pyraft_fast.worker.base_worker import BaseWorker
@@ -126,6 +126,7 @@ class ProgramCode(MutableMapping[str, Any]):
     def add(self, kind: type[Machine]) -> None:
         """Add a machine to all nodes."""
         if kind not in self.machines:
+            check_class(kind)
             name = getattr(kind, "machine_name", None)
             for node in self._nodes:
                 if kind not in node.machines and name in node.machines.versions.lineages:

@@ -36,7 +36,11 @@ class Orders(Machine):
             self.last += 1
             self.orders[self.last] = Order(item)
 
-raise SystemExit(raft.make_default_node(machines=[Orders]).run())
+@raft.read_handler
+def complain(node, text: str) -> None:
+    raise ValueError(text)
+
+raise SystemExit(raft.make_default_node(machines=[Orders], handlers=[complain]).run())
 """
 
 

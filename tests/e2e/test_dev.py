@@ -11,9 +11,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import redis
 
 from pyraft_fast._tools.console.members import free_port
 from pyraft_fast.client import Client
+from pyraft_fast.errors import RaftException
 from tests.e2e.browser import Browser
 from tests.e2e.cluster import (
     LOOPBACK,
@@ -96,6 +98,10 @@ def test_only_users_who_may_read_a_machine_see_its_state(shop: tuple[Node, int])
     node, port = shop
     client = node.client()
     client.execute_command("orders.add", "a secret")
+    with pytest.raises(redis.ResponseError):
+        client.execute_command("complain", "a secret of User(password_hash='sesame')")
+    message = "a secret of User(password_hash= (redacted)"
+    eventually(lambda: message in ask(port, "/errors.json")[1])
 
     def look(login: str = "", **headers: str) -> int:
         if login:
@@ -115,6 +121,7 @@ def test_only_users_who_may_read_a_machine_see_its_state(shop: tuple[Node, int])
     }
     for name, rules in users.items():
         client.execute_command("ACL", "SETUSER", name, "on", ">word", *rules.split())
+    assert [ask(port, path)[0] for path in ("/errors.json", "/errors.json?quiet")] == [401, 403]
     refused = ("", "reader:wrong", "elsewhere:word", "caller:word")
     assert [look(login) for login in refused] == [401] * 4
     assert look("reader:word") == look("reader:word", Forwarded="for=192.0.2.1") == 200
@@ -135,6 +142,8 @@ def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> 
         with Client(f":{dev.ports[0]}") as client:
             client.command("orders.add", "<img src=x>", 120)
         old = int(dev.status(dev.ports[0], 0)["leader"])
+        with Client(f":{dev.ports[old % 3]}") as client, pytest.raises(RaftException):
+            client.command("complain", "<img src=y>")
         browser.open(pages[old % 3])
 
         def shows(selector: str, text: str) -> None:
@@ -143,15 +152,41 @@ def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> 
         shows("#members", "leader")
         shows("#machines", "orders version 1, 120 items")
         shows("#figures", "in orders")
-        browser.click("#machines summary")
-        shows("#machines td:last-child", '{"item":"<img src=x>","is_paid":false}')
-        browser.click("#machines button")
-        shows("#machines tr:last-child", "110")
+        shows("#commands", "complain\t1\t")
+        shows("#commands .error", "ValueError: <img src=y>")
+        shows("#rows thead", "key\titem\tis_paid")
+        shows("#rows td:nth-child(2)", "<img src=x>")
+        assert browser.evaluate("document.querySelectorAll('main img').length") == 0
+        for button, first_key in ("#next", "11"), ("#last", "111"), ("#previous", "101"):
+            browser.click(button)
+            shows("#rows .link", first_key)
+        for key, place, text in (
+            ("77", "#rows .item", "77"),
+            ("0", "#message", "No item"),
+            ("pen", "#message", "are int"),
+        ):
+            browser.evaluate(f"document.querySelector('#key').value = {key!r}")
+            browser.click("#lookup button")
+            shows(place, text)
+        browser.click("#back")
+        shows("#rows .link", "101")
+        browser.screenshot(tmp_path / "narrow.png", width=360)
+        assert browser.evaluate("document.documentElement.scrollWidth") <= 360
+        browser.click("#parts button:last-child")
+        shows("#rows td:last-child", "120")
 
         dev.type(str(old))
         shows(f"#members tr:nth-child({old})", "down")
         assert "now" not in browser.text(f"#members tr:nth-child({old})")
         shows("#warnings", "Only 2 of 3 voters")
+        shows("#events", f"node {old} went down")
+        dev.type("r")
+        shows("#events", f"node {old} came back")
+        with Client(f":{dev.ports[old % 3]}") as client:
+            client.command("ACL", "SETUSER", "default", ">word")
+        shows("#message", "Log in as a user")
+        shows("#commands .error", "SLOWLOG")
+        assert "120" not in browser.text("#data").rpartition("single values")[2]
         dev.type(str(old % 3 + 1))
         shows("#lost", "This node cannot be reached")
         assert browser.errors == []

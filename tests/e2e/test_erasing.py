@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ import pytest
 from pyraft_fast import Machine, raft, read, write
 from pyraft_fast.client import Client
 from tests.e2e.cluster import ROOT, Cluster, eventually, with_ports
+from tests.e2e.command_line import PROGRAM, Dev, command
 from tests.support.manual import blocks
 
 
@@ -78,6 +80,29 @@ def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
             assert client[People].everyone() == ["bob@example.org"]
     finally:
         cluster.cleanup()
+
+
+def test_versions_names_a_removed_field_until_it_is_dropped(tmp_path: Path) -> None:
+    with_phone = PROGRAM.replace("is_paid: bool = False", 'phone: str = ""')
+    with_phone = with_phone.replace("Order(item)", 'Order(item, "555-0100")')
+    removed = PROGRAM.replace("is_paid: bool = False", "")
+    dropped = removed.replace("(Machine)", '(Machine, drops=["orders[].phone"])')
+    with Dev(tmp_path, "--nodes", "1", "orders.py", program=with_phone) as dev:
+        dev.pages()
+        address = f"127.0.0.1:{dev.ports[0]}"
+        with Client(address) as client:
+            client.command("orders.add", "pen")
+
+        def is_named(expected: bool) -> bool:
+            status, text = command("versions", address)
+            return status == 0 and ("may still have data: orders[].phone" in text) == expected
+
+        for program, has_phone in (removed, True), (dropped, False):
+            (tmp_path / "orders.py").write_text(program)
+            eventually(partial(is_named, has_phone), what=dev.text)
+            backup = tmp_path / f"{has_phone}.backup"
+            assert command("backup", address, backup)[0] == 0
+            assert (b"555-0100" in backup.read_bytes()) == has_phone
 
 
 if __name__ == "__main__":

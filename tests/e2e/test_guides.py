@@ -75,7 +75,9 @@ class Reader:
 
     def save_files(self) -> None:
         for name, text in self.files.items():
-            (self.folder / name).write_text(self.adapt(text))
+            path = self.folder / name
+            if not path.exists() or path.read_text() != self.adapt(text):  # `dev` would reload
+                path.write_text(self.adapt(text))
 
     def start_dev(self, program: str) -> None:
         if "800{n}" in program:

@@ -223,8 +223,9 @@ def test_a_write_is_counted_under_its_own_name(node, client, http):
 
     def on_the_page():
         with urlopen(f"http://{http}/status.json") as page:
-            (desk,) = json.load(page)["machines"]
-        found = {one["name"]: one for one in desk["commands"] if one["times"]}.get("desk.tag", {})
+            status = json.load(page)
+        (desk,) = status["machines"]
+        found = {one["name"]: one for one in status["commands"] if one["times"]}.get("desk.tag", {})
         return (found.get("calls"), found.get("errors"), desk["timers"]["waiting"]) == (6, 3, 0)
 
     eventually(on_the_page)

@@ -19,6 +19,7 @@ from tests.support.sources import PACKAGE, PYTHON, imports, nodes_of
 BASE = {"errors", "future", "read_level", "_compiled", "_limits", "_native", "_version"}
 BASE |= {"_fork", "_loggers", "_moved", "_platform", "_progress", "_serialization"}
 BASE |= {"_forked_child", "_refusals", "_thread_pools"}
+BASE |= {"_development", "_redaction"}
 SERVER = {"_commands", "_config", "_ipc", "_rdb", "_security", "_storage", "protocol"}
 
 # Each layer, and the other layers that it may import besides BASE. A module belongs to the layer
@@ -62,7 +63,7 @@ LAYERS: dict[str, set[str]] = {
     "_tools": set(),
     "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
     "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"}
-    | {"_snapshots", "machines"},
+    | {"_snapshots", "_storage", "machines"},
     "_tools.data": SERVER
     | {"_snapshots", "machines"}
     | {"_server", "_server.sharding", "_server.zookeeper", "_tools.replay", "client", "worker"},

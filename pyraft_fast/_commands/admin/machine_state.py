@@ -29,7 +29,7 @@ VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
 
 
 def summaries(node: object) -> list[dict[str, Any]]:
-    """The name, version, number of dict items and commands of each of a node's machines."""
+    """The name, version and number of dict items of each of a node's machines."""
     machines = getattr(node, "machines", None)
     lineages = {} if machines is None else machines.versions.lineages
     return [
@@ -37,7 +37,6 @@ def summaries(node: object) -> list[dict[str, Any]]:
             "name": name,
             "version": lineage.active,
             "items": sum(len(table.data) for table in lineage.newest.tables.values()),
-            "commands": [*lineage.newest.methods],
         }
         for name, lineage in sorted(lineages.items())
     ]

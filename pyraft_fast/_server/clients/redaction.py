@@ -12,9 +12,9 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
+from pyraft_fast._redaction import REDACTED
 from pyraft_fast._server.sharding.interface import ENTRY as GROUPS_ENTRY
 
-REDACTED: Final = "(redacted)"
 ITEMS_SHOWN: Final = 10  # of a list among the arguments of a machine's command
 SECRETS: Final = {setting.config for setting in SETTINGS.values() if setting.secret}
 _SECRET: Final = re.compile("pass|auth|secret")  # catches misspelled settings, too

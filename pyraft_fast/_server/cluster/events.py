@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._ipc.system import System
@@ -13,6 +14,12 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
 
 RECENT_MAX: Final = 50
+DOWN_MS: Final = 5000  # of silence, as in INFO
+
+
+def is_down(peer: Mapping[str, Any]) -> bool:
+    """Whether the link to another member is closed, or has been silent for too long."""
+    return not peer.get("up", True) or peer.get("contact_ms", 0) > DOWN_MS
 
 
 class Events:
@@ -24,6 +31,7 @@ class Events:
         self._system = system
         self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
         self._named: list[str] = []  # the members last recorded in `recent`
+        self._was_down: dict[str, bool] = {}  # for the members that this node has ever heard
 
     def note(self, text: str) -> None:
         """Record an event for the status page. `text` must not contain keys or values."""
@@ -49,6 +57,18 @@ class Events:
         if names != self._named:
             self._named = names
             self.note(f"members are {', '.join(names)}")
+
+    def peers_reported(self, peers: Sequence[Mapping[str, Any]]) -> None:
+        """Record the members that have gone down or come back."""
+        before = self._was_down
+        self._was_down = {}
+        for peer in peers:
+            nid = peer["nid"]
+            if nid not in before and peer.get("contact_ms", -1) < 0:
+                continue
+            self._was_down[nid] = is_down(peer)
+            if is_down(peer) != before.get(nid, False):
+                self.note(f"node {nid} went down" if is_down(peer) else f"node {nid} came back")
 
     def snapshot_taken(self, index: int) -> None:
         self.note(f"wrote a snapshot of entry {index}")

@@ -67,6 +67,10 @@ class OutcomeLog:
         self.unwritten: list[bytes] = []
         self._will_sync = False
         self._warned: set[str] = set()
+        stall.may_have_run = self._may_have_run
+
+    def _may_have_run(self, index: int) -> bool:
+        return index <= self.recorded_index or not self._outcome.is_on
 
     def open(self, incarnation: int, snapshot_index: int) -> None:
         """Load what earlier runs have recorded, each time that consensus starts on new files."""

@@ -19,7 +19,7 @@ REPORT_SECONDS: Final = 2.5  # for which a report is valid; idle nodes send one 
 class Stuck(NamedTuple):
     """A node that waits for the others. The greatest of these is the one that should go on."""
 
-    rank: int = 0  # 0: it cannot go on; 1: it could; 2: it was started with --accept-changes
+    rank: int = 0  # 0: it cannot go on; 1: it could; 2: it needs no operator for that
     entry: int = 0  # where it stands still
     address: str = ""
 

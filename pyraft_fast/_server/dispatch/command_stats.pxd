@@ -19,6 +19,7 @@ cdef class CommandStats:
     cdef public long long missed
     cdef public long long refused
     cdef public dict errors
+    cdef public object latest_error
     cdef public long long rest
     cdef public Times times
 

@@ -15,13 +15,14 @@ from typing import Any, Final
 
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._system import monotonic_ns, tick_ns
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import RaftException, text_of
 
 ALL_TIMED: Final = 64  # the first runs of a command
 ONE_IN: Final = 64  # the sampling rate after those
 NEVER_NS: Final = 1 << 62
 TICK_NS: Final = 10_000_000  # the longest kernel tick
 CODES_MAX: Final = 128  # distinct error codes; programs can invent their own
+ERROR_LENGTH_MAX: Final = 300
 STEPS: Final = 4  # buckets per power of two
 
 
@@ -74,6 +75,7 @@ class CommandStats:
         self.missed = 0  # answered with nil
         self.refused = 0  # rejected before the handler ran
         self.errors: dict[str, int] = {}  # failed and refused calls, by error code
+        self.latest_error = ""
         self.rest = 0  # handler runs until the next sample
         self.times.reset()
 
@@ -88,7 +90,9 @@ class CommandStats:
         self._record(error, 1)
 
     def _record(self, error: RaftException, count: int) -> None:
-        code = str(error.code or str(error).partition(" ")[0])[:32]
+        text = text_of(error)
+        self.latest_error = text[:ERROR_LENGTH_MAX]
+        code = str(error.code or text.partition(" ")[0])[:32]
         if code in self.errors or len(self.errors) < CODES_MAX:
             self.errors[code] = self.errors.get(code, 0) + count
 

@@ -259,6 +259,11 @@ class Engine:
         gather = partial(usage.gather, self._host, self.settings)
         return self._in_loop_soon(future, lambda service: future.set(gather(service)))
 
+    def preview(self, machine: str, part: str, offset: int, key: str | None) -> Future:
+        """Read some of a machine's state; see `machines._preview`."""
+        host: Any = self._host
+        return self.read_here("state", partial(host.machines.preview, machine, part, offset, key))
+
     def may_view(self, name: str, password: str) -> bool:
         """Whether this user may see the node's status."""
         return self.knows_users and self._host.store.databases.users.may_view(name, password)

@@ -12,6 +12,7 @@ from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._development import is_stopping_all
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients import connection_commands
 from pyraft_fast._server.clients.calls import Call
@@ -365,6 +366,7 @@ class NodeService:
         self.shard.clocks.is_replaying = self.readiness.is_replaying
         self.shard.clocks.update_status(status)
         self.switching.update_members(self.shard.applier.members.members)
+        self.shard.events.peers_reported(status.get("peers", []))
         self.switching.update_status(status.get("peers", []))
 
     def stop(self, seconds: float) -> None:
@@ -372,5 +374,6 @@ class NodeService:
         if not self.state.is_stopping:
             self.state.is_stopping = True
             self.startup_access.save()
+            self.all_stop = self.all_stop or is_stopping_all()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)

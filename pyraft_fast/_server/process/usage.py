@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._server.cluster.events import is_down
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import node_status
 from pyraft_fast._server.process.service import NodeService
@@ -74,6 +75,11 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         snapshot_took_seconds=writer.last_seconds,
         snapshot_failures=writer.failures,
         services={service.name: _facts_of(service) for service in settings.services},
+        program_commands=[
+            spec.name for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()
+        ],
+        members_down=[member["nid"] for member in found["members"] if is_down(member)],
+        is_settling=shard.versions.is_settling() or bool(shard.versions.foreign),
         recent=list(shard.events.recent),
         time=time.time(),
         **_disk(settings.folder),

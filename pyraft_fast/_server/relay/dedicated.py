@@ -20,6 +20,7 @@ import threading
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from pyraft_fast._development import is_under_dev
 from pyraft_fast._ipc.boot import PATH_VARIABLE
 from pyraft_fast._ipc.spawn import above_stdio, interpreter, interpreter_flags
 from pyraft_fast._platform import NO_SIGPIPE
@@ -153,7 +154,7 @@ def _execute(fds: list[int]) -> subprocess.Popen[bytes]:
         shared = [above_stdio(fd, lent) for fd in fds]
         return subprocess.Popen(
             [interpreter(), *flags, "-c", SCRIPT, *map(str, shared)],
-            stdin=subprocess.DEVNULL,
+            stdin=None if is_under_dev() else subprocess.DEVNULL,  # for a debugger
             env={**os.environ, PATH_VARIABLE: os.pathsep.join(map(str, sys.path))},
             pass_fds=shared,
         )

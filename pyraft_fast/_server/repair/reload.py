@@ -97,7 +97,8 @@ class Reload:
             self._error, self._since, self._ask_at, self._asks = error, now, now, 0
             self._goes_on = False
             self._say(self._host.log_warn, f"{error}; getting the data from the other nodes")
-        rank = int(self._can_go_on(error)) * (1 + self._settings.accept_changes)
+        is_willing = self._settings.accept_changes or self._stall.may_take_new_code(error)
+        rank = int(self._can_go_on(error)) * (1 + is_willing)
         mine = Stuck(rank, error.index, self._settings.addr)
         self._link.send_note("", mine.encode())
         sources = [self._host.nid] if self._goes_on else self._peers.sources(error.index)
@@ -132,7 +133,9 @@ class Reload:
         stuck = {nid: index for nid, index in stuck.items() if nid in self._voters}
         best, nid = max(((index, nid) for nid, index in stuck.items()), default=(Stuck(), ""))
         is_majority = len(stuck) > len(self._voters) // 2
-        if is_majority and nid == self._host.nid and best.rank > 1:
+        are_all_willing = all(stuck.get(voter, Stuck()).rank > 1 for voter in self._voters)
+        may_accept = best.rank > 1 and (self._settings.accept_changes or are_all_willing)
+        if is_majority and nid == self._host.nid and may_accept:
             self.accept()
         elif is_majority and nid == self._host.nid and isinstance(error, Overruled):
             self._host.log_error(KEPT)

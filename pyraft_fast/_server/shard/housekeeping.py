@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._development import is_under_dev
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.clocks import Clocks
@@ -119,6 +120,9 @@ class Housekeeping:
             parts.outcomes.tick(parts.applier.index, parts.applier.term)
         parts.memory.second_passed()
         parts.saving.check_at_bytes = 0  # the settings may have changed
+        if is_under_dev() and parts.saving.replay_needs_program:
+            # Such a node often hangs or is killed, and then starts with edited handlers.
+            parts.saving.write_if_cheap()
         parts.versions.tick()
         parts.supervisor.second_passed()
         parts.takeover.second_passed(peers)

@@ -22,6 +22,7 @@ from typing import Final
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
+from pyraft_fast._development import is_under_dev
 from pyraft_fast._native import _entry
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.programs import CannotApply, lacking
@@ -75,6 +76,8 @@ class ApplyStall:
         self._timer: asyncio.TimerHandle | None = None
         self.is_fetching = False  # records are skipped until a snapshot comes
         self.after_entry: Callable[[], None] | None = None  # it may raise CannotApply
+        # Whether an earlier run of this node may have applied the entry with this index.
+        self.may_have_run: Callable[[int], bool] = lambda index: True
 
     def __bool__(self) -> bool:
         return self.error is not None
@@ -94,6 +97,16 @@ class ApplyStall:
         if self._timer is not None:
             self._timer.cancel()
 
+    def may_take_new_code(self, error: CannotApply) -> bool:
+        """Under `pyraft-fast dev`, an edited handler may run an entry that has never run.
+
+        An example is the call that hung before its handler was mended. No answer depends on that
+        entry or a later one, provided that all voters say so.
+        """
+        if error.is_begun or not is_under_dev():
+            return False
+        return error.name in self._versions.mine.offers and not self.may_have_run(error.index)
+
     def _check(self) -> None:
         error = self.error
         if error is None:
@@ -107,7 +120,10 @@ class ApplyStall:
             return
         waited = self._loop.time() - self._since
         if not self._versions.has_others:
-            if waited > ALONE_SECONDS or error.is_begun:
+            if self.may_take_new_code(error):
+                self._versions.is_lenient = True
+                self._versions.find_foreign()
+            elif waited > ALONE_SECONDS or error.is_begun:
                 self.end()
                 self._state.fail(f"{error}. {error.cure}. {ACCEPT}", 1)
         elif waited > OTHERS_SECONDS or error.is_begun:

@@ -58,6 +58,7 @@ from pyraft_fast._commands.upgrades import (
     is_converting,
 )
 from pyraft_fast._commands.words import Words
+from pyraft_fast._development import is_under_dev
 from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.host import Host
@@ -247,7 +248,7 @@ class Versions:
             if isinstance(meaning, Meaning) and self._find(key, meaning) is None:
                 self.foreign[key] = meaning
                 versions = [meaning.version for meaning in self.mine.offers.get(key, ())]
-                if meaning.version in versions and self._fits(key, meaning):
+                if meaning.version in versions and self._fits(key, meaning) and not is_under_dev():
                     self._warn(
                         f"handler {key!r} has changed since the log was written, but still has "
                         f"version {meaning.version}: its logged commands will not run with the new "

@@ -6,7 +6,8 @@ limited in size, number and time, and only GET is served.
 
 If other hosts can reach the port, the page and the metrics need a user who may call `INFO`.
 Probes are open to everybody and answer with a single line. The state of a machine is stored data,
-so it needs a user who may read it, wherever the request comes from.
+so it needs a user who may read it, wherever the request comes from. Error messages may quote data
+and arguments, so they need one who may read the slow log.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ from pyraft_fast._limits import (
 )
 from pyraft_fast._server.web.history import SAMPLE_SECONDS, SampleHistory
 from pyraft_fast._server.web.metrics import expose
-from pyraft_fast._server.web.view import status_of
+from pyraft_fast._server.web.view import latest_errors, status_of
 from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.future import Future
 
@@ -59,6 +60,7 @@ PAGE: Final = {
     "/": ("status.html", "text/html"),
     "/status.css": ("status.css", "text/css"),
     "/status.js": ("status.js", "text/javascript"),
+    "/state.js": ("state.js", "text/javascript"),
     "/icon.svg": ("icon.svg", "image/svg+xml"),
 }
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -91,6 +93,9 @@ class WebHost(Protocol):
 
     def observe(self) -> Future:
         """Return a future of the figures of `_server.process.usage`."""
+
+    def preview(self, machine: str, part: str, offset: int, key: str | None) -> Future:
+        """Return a future of a page of `machines._preview`."""
 
     def may_view(self, name: str, password: str) -> bool:
         """Whether this user may see the figures."""
@@ -186,6 +191,7 @@ class Web:
             "/metrics": self._metrics,
             "/status.json": self._status,
             "/state.json": self._state,
+            "/errors.json": self._errors,
         }
         for path, handler in {**dict.fromkeys(PAGE, self._page), **routes}.items():
             application.router.add_get(path, handler)
@@ -219,7 +225,7 @@ class Web:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
         given = _login_of(request)
         if not self._node.may_view(given.login, given.password):
-            raise _log_in("Log in as a user who may call INFO")
+            raise _log_in(request, "Log in as a user who may call INFO")
 
     async def _check_reader(self, request: web.Request, words: list[str]) -> None:
         """Refuse a request unless its user may run the command.
@@ -232,12 +238,12 @@ class Web:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
         is_local = self.is_private and not any(name in request.headers for name in PROXIED)
         if (has_tls or not is_local) and self._node.may_view(given.login, ""):
-            raise _log_in("Log in as a user who has a password")
+            raise _log_in(request, "Log in as a user who has a password")
         if self._node.may_view(given.login, given.password):
             verdict = await value_of(self._node.submit(["ACL", "DRYRUN", given.login, *words]))
             if not isinstance(verdict, Exception) and verdict == "OK":
                 return
-        raise _log_in("Log in as a user who may call INFO, and RAFT.STATE for this machine")
+        raise _log_in(request, f"Log in as a user who may call INFO, and {words[0]} for these data")
 
     async def _page(self, request: web.Request) -> web.Response:
         body, kind = self._pages[request.path]
@@ -276,15 +282,22 @@ class Web:
 
     async def _state(self, request: web.Request) -> web.Response:
         query = request.query
-        words = ["RAFT.STATE", query.get("machine", "")]
-        if "field" in query:
-            words += [query["field"], "FROM", query.get("from", "0")]
-        await self._check_reader(request, words)
-        state = await value_of(self._node.submit(words))
+        machine = query.get("machine", "")
+        await self._check_reader(request, ["RAFT.STATE", machine])
+        try:
+            offset = int(query.get("from", "0"))
+        except ValueError:
+            raise web.HTTPBadRequest(reason="from must be a number") from None
+        page = self._node.preview(machine, query.get("part", ""), offset, query.get("key"))
+        state = await value_of(page)
         if isinstance(state, Exception):
             status = 400 if isinstance(state, CommandError) else 503
             return web.Response(status=status, text=f"{printable(str(state))}\n")
-        return web.Response(text=state, content_type="application/json")
+        return web.json_response(state)
+
+    async def _errors(self, request: web.Request) -> web.Response:
+        await self._check_reader(request, ["SLOWLOG", "GET"])
+        return web.json_response(latest_errors(await self._needed()))
 
     # Figures
 
@@ -326,7 +339,9 @@ def _login_of(request: web.Request) -> Credentials:
     return Credentials(name, password) if colon and scheme.lower() == "basic" else ANYBODY
 
 
-def _log_in(reason: str) -> web.HTTPUnauthorized:
+def _log_in(request: web.Request, reason: str) -> web.HTTPException:
+    if "quiet" in request.query:  # the page asks by itself, so the browser must not prompt
+        return web.HTTPForbidden(reason=reason)
     challenge = 'Basic realm="pyraft-fast", charset="UTF-8"'
     return web.HTTPUnauthorized(reason=reason, headers={hdrs.WWW_AUTHENTICATE: challenge})
 

@@ -1,16 +1,16 @@
-"""The data of the status page, as one JSON object. It never contains stored keys or values."""
+"""The data of the status page. Only `latest_errors` may contain stored keys or values."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any, Final
 
+from pyraft_fast._redaction import without_secret_values
 from pyraft_fast._server.web.history import SampleHistory
 from pyraft_fast._version import VERSION
 
 DAY_SECONDS: Final = 86_400
 EXPIRY_WARNING_DAYS: Final = 14
-DOWN_MS: Final = 5000  # of silence, as in INFO
 
 
 def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, object]:
@@ -24,6 +24,8 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
             "term": info["term"],
             "leader": info["leader_nid"],
             "unready": info["unready"],
+            "refused": info.get("machines_refused") or info.get("migrations_failed", ""),
+            "settling": info["is_settling"],
             "age": round(info["age"], 1),
             "uptime": info["uptime_seconds"],
             "fsync": info["fsync"],
@@ -32,7 +34,8 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
         "members": [_member(member, info) for member in info["members"]],
         "groups": info.get("groups", []),
         "moves": info.get("moves", []),
-        "machines": [_machine(one, info, history) for one in info.get("machines", ())],
+        "machines": [_machine(machine, info) for machine in info.get("machines", ())],
+        "commands": _commands(info, history),
         "migrations": info.get("migrations", ""),
         "transfers": info.get("transfers", ""),
         "services": info.get("services", {}),
@@ -63,33 +66,39 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
     }
 
 
-def _machine(
-    machine: Mapping[str, Any], info: Mapping[str, Any], history: SampleHistory
-) -> dict[str, object]:
-    """A machine with its timers, and with its commands that were used here, busiest first."""
+def latest_errors(info: Mapping[str, Any]) -> dict[str, str]:
+    """The message of the latest error of each of the program's commands."""
+    errors = {}
+    for name in info["program_commands"]:
+        stats = info["command_stats"].get(name)
+        if stats is not None and stats.latest_error:
+            message = stats.latest_error.removeprefix(f"handler {name!r} failed: ")
+            errors[name] = without_secret_values(message)
+    return errors
+
+
+def _commands(info: Mapping[str, Any], history: SampleHistory) -> list[dict[str, object]]:
+    """The program's commands by name, with this node's figures."""
     rates = history.call_rates()
     commands = []
-    for name in machine["commands"]:
+    for name in sorted({*info["program_commands"]}):
+        command = {"name": name, "rate": rates.get(name, 0), "calls": 0, "errors": 0, "times": None}
         stats = info["command_stats"].get(name)
-        # The leader runs a write, and the others only store its result.
-        runs = info["stage_times"].get(name)
-        times = runs or (stats and stats.times)
-        if stats is not None and (stats.calls or stats.failed or stats.refused or runs):
-            commands.append(
-                {
-                    "name": name,
-                    "rate": rates.get(name, 0),
-                    "calls": stats.calls,
-                    "errors": stats.failed + stats.refused,
-                    "times": [times.share_ns(at) / 1e6 for at in (0.5, 0.99)]
-                    if times.count
-                    else None,
-                }
-            )
+        if stats is not None:
+            command.update(calls=stats.calls, errors=stats.failed + stats.refused)
+            # The leader runs a machine's write, and the others only store its result.
+            times = info["stage_times"].get(name) or stats.times
+            if times.count:
+                command["times"] = [times.share_ns(share) / 1e6 for share in (0.5, 0.99)]
+        commands.append(command)
+    return commands
+
+
+def _machine(machine: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, object]:
+    """A machine with the counts of its timers."""
     timers = [one for one in info["timers"] if one["field"].partition(".")[0] == machine["name"]]
     counts = {kind: sum(one[kind] for one in timers) for kind in ("waiting", "failing", "held")}
-    commands.sort(key=lambda one: (-one["rate"], -one["calls"]))
-    return {**machine, "commands": commands, "timers": counts if timers else None}
+    return {**machine, "timers": counts if timers else None}
 
 
 def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, object]:
@@ -100,16 +109,11 @@ def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, obj
         shown["role"] = info["role"]
         return shown
     shown["role"] = "leader" if nid == info["leader_nid"] else role
-    if _is_down(member):
+    if member["nid"] in info["members_down"]:
         shown["role"] = "down"
     shown["silent"] = member.get("contact_ms", -1)
     shown["lag"] = member.get("lag", -1)  # only a leader knows
     return shown
-
-
-def _is_down(member: Mapping[str, Any]) -> bool:
-    """Whether the link to another member is closed, or has been silent for too long."""
-    return not member.get("up", True) or member.get("contact_ms", 0) > DOWN_MS
 
 
 def _warnings(info: Mapping[str, Any]) -> list[str]:
@@ -138,7 +142,7 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
     for kind in ("failing", "held"):
         if fields := [timer["field"] for timer in info["timers"] if timer[kind]]:
             found.append(f"Timers are {kind} in {', '.join(fields)}; RAFT.TIMERS lists them.")
-    down = [member["nid"] for member in info["members"] if _is_down(member)]
+    down = info["members_down"]
     if lost := set(down).intersection(info["voters"]):
         voters = len(info["voters"])
         found.append(f"Only {voters - len(lost)} of {voters} voters can be reached.")

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import json
-import re
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from pyraft_fast._commands.state.agreement import MACHINES, unpinned
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
-from pyraft_fast._server.clients.redaction import REDACTED
+from pyraft_fast._redaction import REDACTED, SECRET_NAME
 from pyraft_fast._snapshots import read_stores
 from pyraft_fast._tools.data.timeline import system_commands
 from pyraft_fast._tools.replay.history import History
@@ -20,9 +19,6 @@ from pyraft_fast.errors import StorageError
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import GIVEN
 from pyraft_fast.machines._values.value_type import PREPARED
-
-# For classes that no catalog describes: below level 6, and early in a rollout.
-SECRET_NAME: Final = re.compile(r"password|passphrase|secret", re.IGNORECASE)
 
 
 class Arguments:

@@ -24,7 +24,7 @@ import sys
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from copy import deepcopy
 from datetime import datetime, timedelta, timezone
-from functools import cached_property, lru_cache, partial
+from functools import cached_property, lru_cache, partial, wraps
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -124,7 +124,30 @@ class Command(Generic[M, P, R]):
     def __get__(self, machine: M, kind: type[M]) -> Callable[P, R]: ...
 
     def __get__(self, machine: M | None, kind: type[M]) -> Any:
-        return self if machine is None else self._inner.__get__(machine, kind)
+        if machine is None:
+            return self
+        if "_work" not in machine.__dict__:
+            return self._without_node(machine)
+        return self._inner.__get__(machine, kind)
+
+    def _without_node(self, machine: M) -> Callable[..., Any]:
+        """The method of an object that the program has made. A test may have given it a state."""
+        kind = type(machine)
+
+        @wraps(self.method.__get__(machine, kind))
+        def call(*args: Any, **kwargs: Any) -> Any:
+            try:
+                return self._inner(machine, *args, **kwargs)
+            except AttributeError as error:
+                if error.obj is not machine:
+                    raise
+                raise AttributeError(
+                    f"{kind.__name__}() has no state, because a node keeps that: call "
+                    f"node[{kind.__name__}].{self.__name__}(...), or use cluster[{kind.__name__}] "
+                    "in a test"
+                ) from error
+
+        return call
 
     @cached_property
     def _inner(self) -> Any:
@@ -363,6 +386,21 @@ class Machine:
 
 
 _RESERVED: Final = frozenset(dir(Machine)) | set(Machine.__annotations__)
+
+
+def check_class(kind: object) -> None:
+    """Raise ConfigError unless this can stand in the brackets of `node[Orders]`."""
+    if isinstance(kind, type) and issubclass(kind, Machine):
+        return
+    if isinstance(kind, Machine):
+        name = type(kind).__name__
+        raise ConfigError(f"a node makes the machine's object itself: write {name}, not {name}()")
+    if isinstance(kind, str):
+        raise ConfigError(
+            f"a machine is named by its class, not by the text {kind!r:.100}: import the class, "
+            "and put it in the brackets without quotes"
+        )
+    raise ConfigError(f"{kind!r} is not a subclass of Machine")
 
 
 def check_names(kind: type[Machine], names: Iterable[str]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import inspect
 import re
 import threading
@@ -24,6 +25,7 @@ from pyraft_fast.machines._classes.machine import (
     Command,
     Converter,
     Machine,
+    check_class,
     check_names,
     with_fresh_defaults,
 )
@@ -250,8 +252,9 @@ class Shape(NamedTuple):
 
 def shape_of(kind: type[Machine]) -> Shape:
     """The shape of a machine's class. Raises ConfigError if the class is invalid."""
-    known = kind.__dict__.get("_shape")
+    known = getattr(kind, "__dict__", {}).get("_shape")
     if known is None:
+        check_class(kind)
         with _INSPECTING:
             known = kind.__dict__.get("_shape") or _inspect(kind)
             kind._shape = known  # type: ignore[attr-defined]
@@ -344,6 +347,11 @@ class StateFields:
         (annotated, stored) = split(annotated)
         where = f"{kind.__name__}.{attribute}"
         default = _default(kind, attribute)
+        if _is_field_specifier(default):
+            raise ConfigError(
+                f"{where}: a machine is no dataclass or model, so it takes no field(...). Leave "
+                "that out, since lists, sets and dicts begin empty, or write the default itself"
+            )
         name = (stored and stored.name) or attribute
         if name in self.names.values():
             raise ConfigError(f"{where}: another field is stored as {name!r}")
@@ -522,6 +530,12 @@ def _with_names(function: Any, name: str, hint: Any, where: str) -> Any:
     """A function's hint. It keeps its metadata if that names a class in a union."""
     annotated = _hints(function, where, has_extras=True).get(name)
     return annotated if "Stored(" in repr(annotated) else hint
+
+
+def _is_field_specifier(default: Any) -> bool:
+    """Whether this comes from the `field` of dataclasses or msgspec, or pydantic's `Field`."""
+    is_pydantic = type(default).__module__ == "pydantic.fields"
+    return is_pydantic or isinstance(default, (dataclasses.Field, type(msgspec.field())))
 
 
 def _default(kind: type[Machine], name: str) -> Any:

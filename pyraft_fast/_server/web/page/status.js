@@ -6,6 +6,7 @@ const GIVE_UP_MS = 5000;
 const SVG = "http://www.w3.org/2000/svg";
 const byId = (id) => document.getElementById(id);
 let heard = null; // when the node last answered
+let latestErrors = new Map(); // by command, or null if this user may not see them
 
 function make(tag, className, ...inside) {
   const made = document.createElement(tag);
@@ -170,106 +171,53 @@ function showMoves({ moves }) {
   )));
 }
 
-// Machines. Their state needs a permission of its own, so it is fetched only while one is open.
-
-const items = (number) => `${count(number)} item${number === 1 ? "" : "s"}`;
-const code = (value) => make("code", "", JSON.stringify(value));
-
-// Keeps the digits of an integer that a double cannot hold.
-function exact(key, value, context) {
-  const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
-  return isRounded && context && JSON.rawJSON ? JSON.rawJSON(context.source) : value;
-}
-
-class MachineView {
-  constructor(name) {
-    this.name = name;
-    this.page = {}; // the field and offset that are shown, if not all fields are
-    this.isRefused = false; // asking again by itself would repeat the login prompt
-    this.text = "";
-    this.size = make("span", "soft");
-    this.body = make("div", "state");
-    this.element = make("details", "", make("summary", "", make("b", "", name), this.size), this.body);
-    this.element.addEventListener("toggle", () => this.turnTo({}));
-  }
-
-  turnTo(page) {
-    this.page = page;
-    this.isRefused = false;
-    this.refresh();
-  }
-
-  async refresh() {
-    if (!this.element.open || this.isRefused || this.asked === this.page) return;
-    const page = (this.asked = this.page);
-    try {
-      const answer = await fetch(`state.json?${new URLSearchParams({ machine: this.name, ...page })}`);
-      const text = await answer.text();
-      if (page !== this.page) return;
-      this.isRefused = answer.status === 401;
-      if (!answer.ok) throw new Error(text.trim());
-      if (text !== this.text) this.show(JSON.parse(text, exact).fields); // or a selection is lost
-      this.text = text;
-    } catch (error) {
-      this.text = "";
-      this.body.replaceChildren(make("p", "late", `${error.message}.`));
-    } finally {
-      if (this.asked === page) this.asked = null;
-    }
-  }
-
-  show(fields) {
-    const parts = Object.entries(fields).flatMap(([name, field]) => this.partsOf(name, field));
-    if (this.page.field) parts.push(this.button("All fields", {}));
-    this.body.replaceChildren(...parts);
-  }
-
-  partsOf(name, field) {
-    const title = make("h3", "", name, make("span", "soft", ` ${field.type}`));
-    if (!field.items) {
-      title.append(" = ", "value" in field ? code(field.value) : make("span", "soft", "(not set)"));
-      return [title];
-    }
-    title.append(make("span", "soft", `, ${items(field.count)}`));
-    const rows = field.items.map((pair) => make("tr", "", ...pair.map((one) => make("td", "", code(one)))));
-    const more = field.next ? [this.button("Next items", { field: name, from: field.next })] : [];
-    return [title, make("table", "", ...rows), ...more];
-  }
-
-  button(text, page) {
-    const made = make("button", "", text);
-    made.addEventListener("click", () => {
-      this.text = "";
-      this.turnTo(page);
-    });
-    return made;
-  }
-}
-
-const machineViews = new Map();
+const stateView = new StateView();
 
 function showMachines({ machines, migrations }) {
   byId("migrations").hidden = !migrations;
   byId("migrations").textContent = `In progress: ${migrations}`;
-  byId("programs").hidden = !machines.length;
-  for (const machine of machines) {
-    if (!machineViews.has(machine.name)) {
-      machineViews.set(machine.name, new MachineView(machine.name));
-      byId("machines").append(machineViews.get(machine.name).element);
-    }
-    const view = machineViews.get(machine.name);
-    view.size.textContent = ` version ${machine.version}, ${items(machine.items)}`;
-    if (machine.timers) view.size.textContent += `, ${count(machine.timers.waiting)} of them timers`;
-    view.refresh();
-  }
-  const commands = machines.flatMap((machine) => machine.commands);
-  byId("calls").hidden = !commands.length;
-  fill("commands", ...commands.map(commandRow));
+  byId("data").hidden = !machines.length;
+  stateView.update(machines);
+}
+
+// Messages may quote data, so they need a permission and a request of their own.
+async function fetchErrors({ commands, node }) {
+  if (node.age > 1 || !commands.some(({ errors }) => errors)) return;
+  const answer = await fetch("errors.json?quiet", { signal: AbortSignal.timeout(EVERY_MS) });
+  if (answer.ok) latestErrors = new Map(Object.entries(await answer.json()));
+  else if (answer.status === 403) latestErrors = null;
+}
+
+function showCommands({ commands }) {
+  const used = commands.filter(({ calls, errors, times }) => calls || errors || times);
+  const unused = commands.filter((command) => !used.includes(command));
+  byId("program").hidden = !commands.length;
+  byId("calls").hidden = !used.length;
+  byId("unused").hidden = !unused.length;
+  byId("unused-count").textContent = `${count(unused.length)} not called yet`;
+  byId("unused-names").textContent = unused.map(({ name }) => name).join(", ");
+  const selection = getSelection();
+  const isBeingCopied = !selection.isCollapsed && byId("commands").contains(selection.anchorNode);
+  if (!isBeingCopied) fill("commands", ...used.map(commandRow));
 }
 
 function commandRow({ name, rate, calls, errors, times }) {
-  const cells = [...[rate, calls, errors].map(count), ...(times ? times.map(millis) : ["", ""])];
-  return make("tr", "", make("td", "", name), ...cells.map((text) => make("td", "number", text)));
+  const cell = (label, text, className = "") => {
+    const element = make("td", `number ${className}`, text);
+    element.dataset.of = label;
+    return element;
+  };
+  const [median, slow] = times ? times.map(millis) : ["–", "–"];
+  const message = latestErrors ? latestErrors.get(name) : "(for users who may call SLOWLOG)";
+  return make(
+    "tr", "", make("td", "", name),
+    cell("calls", count(calls)),
+    cell("per s", count(rate)),
+    cell("median", median),
+    cell("99th", slow),
+    cell("errors", count(errors), errors ? "late" : "soft"),
+    make("td", "error", (errors && message) || ""),
+  );
 }
 
 function showTimes({ times }) {
@@ -330,6 +278,7 @@ function show(status) {
   showMembers(status);
   showGroups(status);
   showMoves(status);
+  showCommands(status);
   showMachines(status);
   showTimes(status);
   showStorage(status);
@@ -355,7 +304,9 @@ async function refresh() {
   try {
     const answer = await fetch("status.json", { signal: AbortSignal.timeout(GIVE_UP_MS) });
     if (!answer.ok) throw new Error((await answer.text()).trim());
-    show(await answer.json());
+    const status = await answer.json();
+    await fetchErrors(status).catch(() => {}); // the earlier messages stay
+    show(status);
     heard = new Date();
     byId("lost").hidden = true;
     document.body.classList.remove("lost", "waiting");

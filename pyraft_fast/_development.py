@@ -1,0 +1,65 @@
+"""A node's side of `pyraft-fast dev`, which names a file in the environment of its nodes."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import sys
+from typing import Any, Final
+
+# The file to which a node appends the paths of its program's modules, one per line.
+SOURCES_VARIABLE: Final = "PYRAFT_FAST_DEV_SOURCES"
+STOPPING_SUFFIX: Final = ".stopping"  # of a file next to it
+LIBRARY_FOLDERS: Final = tuple(os.path.dirname(path) + os.sep for path in (os.__file__, __file__))
+INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
+
+
+def is_under_dev() -> bool:
+    """Whether `pyraft-fast dev` has started this process."""
+    return SOURCES_VARIABLE in os.environ
+
+
+def is_stopping_all() -> bool:
+    """Whether `dev` is stopping all nodes, so that each should wait for the others' last writes."""
+    return is_under_dev() and os.path.exists(os.environ[SOURCES_VARIABLE] + STOPPING_SUFFIX)
+
+
+def is_program_source(path: str) -> bool:
+    """Whether this is a Python file that belongs to no library."""
+    is_library = path.startswith(LIBRARY_FOLDERS) or not INSTALLED.isdisjoint(path.split(os.sep))
+    return path.endswith(".py") and not is_library
+
+
+@functools.cache
+def report_sources() -> None:
+    """Tell `dev` of the modules that this process has imported, and of those it imports later."""
+    sys.addaudithook(_on_event)
+    for module in sys.modules.copy().values():
+        with contextlib.suppress(AttributeError, TypeError):
+            # An ordinary look at a lazy module would import it.
+            _report(str(object.__getattribute__(module, "__file__")))
+
+
+def _on_event(event: str, arguments: tuple[Any, ...]) -> None:
+    if event == "exec":
+        _report(getattr(arguments[0], "co_filename", ""))
+    elif event == "compile":  # a module with a syntax error gets no further
+        _report(str(arguments[1]))
+
+
+@functools.lru_cache(maxsize=4096)
+def _report(path: str) -> None:
+    if not is_program_source(path):
+        return
+    with contextlib.suppress(OSError, KeyError), open(os.environ[SOURCES_VARIABLE], "ab") as file:
+        file.write(os.fsencode(os.path.abspath(path)) + b"\n")
+
+
+def skip_breakpoint(*args: object, **kwargs: object) -> None:
+    """Stand in for `breakpoint()` on nodes that share a terminal."""
+    frame = sys._getframe(1)
+    sys.stderr.write(
+        f"skipped the breakpoint at {frame.f_code.co_filename}:{frame.f_lineno}, because several "
+        "nodes share this terminal; to debug, start with `pyraft-fast dev --nodes 1`\n"
+    )

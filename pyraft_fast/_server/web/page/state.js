@@ -1,0 +1,146 @@
+// The state of the machines, one dict at a time. It uses the helpers of status.js.
+"use strict";
+
+function button(text, onClick, className = "") {
+  const element = make("button", className, text);
+  element.type = "button";
+  element.addEventListener("click", onClick);
+  return element;
+}
+
+function valueCell(text) {
+  const isAbsent = ["null", "(redacted)", "(not set)"].includes(text);
+  return make("td", isAbsent ? "soft" : "", make("div", "", text));
+}
+
+class StateView {
+  constructor() {
+    this.query = null; // the machine, and perhaps its part, the offset and a key
+    this.page = null; // the latest answer
+    this.pending = null; // the query that is on its way
+    this.isRefused = false;
+    this.drawn = new Map(); // the data in each element
+    const turns = {
+      first: () => 0,
+      previous: ({ from, step }) => from - step,
+      next: ({ from, step }) => from + step,
+      last: ({ counts, part }) => counts[part],
+    };
+    for (const [id, offsetOf] of Object.entries(turns)) {
+      byId(id).addEventListener("click", () => this.open({ ...this.query, from: offsetOf(this.page) }));
+    }
+    byId("lookup").addEventListener("submit", (event) => {
+      event.preventDefault();
+      this.lookUp(byId("key").value || null);
+    });
+    byId("back").addEventListener("click", () => this.lookUp(null));
+    byId("login").addEventListener("click", () => this.open(this.query, true));
+  }
+
+  // Drawing the same data again would lose the reader's selection and focus.
+  draw(id, data, children) {
+    const text = JSON.stringify(data);
+    if (this.drawn.get(id) !== text) fill(id, ...children());
+    this.drawn.set(id, text);
+  }
+
+  update(machines) {
+    this.machines = machines;
+    if (!machines.length) return;
+    if (!machines.some(({ name }) => name === this.query?.machine)) this.query = { machine: machines[0].name };
+    this.showMachines();
+    if (!this.isRefused && this.pending !== this.query) this.load(false);
+  }
+
+  open(query, mayPrompt = false) {
+    if (query.machine !== this.query.machine) this.draw("parts", null, () => []);
+    this.query = { ...query };
+    byId("key").value = query.key ?? "";
+    this.showMachines();
+    this.load(mayPrompt);
+  }
+
+  lookUp(key) {
+    const query = { ...this.query, key };
+    if (key === null) delete query.key;
+    this.open(query);
+  }
+
+  async load(mayPrompt) {
+    const query = this.query;
+    this.pending = query;
+    try {
+      const url = `state.json?${new URLSearchParams(query)}${mayPrompt ? "" : "&quiet"}`;
+      const answer = await fetch(url);
+      const text = await answer.text();
+      if (query !== this.query) return;
+      this.isRefused = [401, 403].includes(answer.status);
+      if (!answer.ok) throw new Error(text.trim());
+      this.page = JSON.parse(text);
+      query.part = this.page.part;
+      this.showPage(this.page);
+    } catch (error) {
+      if (query === this.query) this.showControls(`${error.message}.`, false);
+    } finally {
+      if (this.pending === query) this.pending = null;
+    }
+  }
+
+  tab(name, remark, isChosen, query) {
+    const tab = button(name, () => this.open(query));
+    tab.append(make("small", "", ` ${remark}`));
+    tab.dataset.name = name;
+    tab.setAttribute("aria-pressed", isChosen);
+    return tab;
+  }
+
+  showMachines() {
+    const chosen = this.query.machine;
+    this.draw("machines", [this.machines, chosen], () => this.machines.map(({ name, version, items }) => {
+      const remark = `version ${version}, ${count(items)} item${items === 1 ? "" : "s"}`;
+      return this.tab(name, remark, name === chosen, { machine: name });
+    }));
+  }
+
+  showControls(message, hasPages) {
+    byId("message").textContent = message;
+    byId("message").hidden = !message;
+    byId("rows").hidden = Boolean(message);
+    byId("pager").hidden = !hasPages;
+    byId("back").hidden = !("key" in this.query);
+    byId("login").hidden = !this.isRefused;
+    byId("tools").hidden = this.isRefused;
+  }
+
+  showPage({ counts, part, from, step, type, columns, rows }) {
+    const { machine } = this.query;
+    const isItem = "key" in this.query;
+    const total = counts[part];
+    this.draw("parts", [counts, part], () => Object.entries(counts).map(
+      ([name, size]) => this.tab(name, count(size), name === part, { machine, part: name }),
+    ));
+    byId("type").textContent = type;
+    byId("range").textContent = `${count(from + 1)}–${count(Math.min(from + step, total))} of ${count(total)}`;
+    for (const id of ["first", "previous"]) byId(id).disabled = from === 0;
+    for (const id of ["next", "last"]) byId(id).disabled = from + step >= total;
+    const nothing = isItem ? "No item has this key." : "There are no items.";
+    this.showControls(rows.length ? "" : nothing, !isItem && total > step);
+    this.draw("rows", [isItem, columns, rows], () => (
+      isItem ? rows.map((row) => this.item(columns, row)) : [this.list(columns, rows)]
+    ));
+  }
+
+  list(columns, rows) {
+    const head = make("tr", "", ...columns.map((name) => make("th", "", name)));
+    const lines = rows.map(([key, ...texts]) => {
+      const link = button(key, () => this.lookUp(key), "link");
+      return make("tr", "", make("td", "", link), ...texts.map(valueCell));
+    });
+    return make("table", "list", make("thead", "", head), make("tbody", "", ...lines));
+  }
+
+  item(columns, row) {
+    const lines = columns.map((name, at) => make("tr", "", make("th", "", name), valueCell(row[at])));
+    return make("table", "item", ...lines);
+  }
+}

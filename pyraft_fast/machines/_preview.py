@@ -1,0 +1,179 @@
+"""A machine's state as the status page shows it: one page of one dict, as rows of texts.
+
+Secrets are hidden before a value becomes text. The cost depends only on the items that are shown.
+"""
+
+from __future__ import annotations
+
+import json
+from itertools import islice
+from typing import Any, Final
+
+import msgspec
+
+from pyraft_fast._native._elements import keys_at
+from pyraft_fast._redaction import REDACTED, SECRET_NAME, without_secret_values
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import Shape
+from pyraft_fast.machines._classes.timers import Timer
+from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.models import aliases_of
+from pyraft_fast.machines._values.traits import holds_secret
+from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.release import Release
+
+PAGE_ITEMS: Final = 10
+CELL_LENGTH_MAX: Final = 200
+ITEM_LENGTH_MAX: Final = 20_000  # of a key, and of each field of an item that was looked up
+COLUMNS_MAX: Final = 200
+SINGLE_VALUES: Final = "single values"  # the fields that are no dicts; no field can have this name
+
+
+def preview(release: Release, part: str, offset: int, key: str | None) -> Any:
+    """The page of `part` at `offset`, or its item `key`. Call it in a read. Raises CommandError.
+
+    For an unknown part it takes the largest dict, since a new release may have removed a field.
+    """
+    machine = release.machine
+    shape = release.shape
+    tables = {name: vars(machine)[name] for name in map(shape.attribute, shape.tables)}
+    counts = {name: len(table.data) for name, table in tables.items() if not name.startswith("@")}
+    largest = max(counts, key=counts.__getitem__, default=SINGLE_VALUES)
+    forms = _single_forms(machine, shape)
+    if forms or not counts:
+        counts[SINGLE_VALUES] = len(forms)
+    if part not in counts:
+        part = largest
+    last_page = max(counts[part] - 1, 0) // PAGE_ITEMS
+    start = min(max(offset, 0), last_page * PAGE_ITEMS)
+    ranks = range(start, min(start + PAGE_ITEMS, counts[part]))
+    if part == SINGLE_VALUES:
+        page = _single_values(release, forms, ranks, key)
+    else:
+        page = _items(release, part, ranks, key)
+    return {"counts": counts, "part": part, "from": start, "step": PAGE_ITEMS, **page}
+
+
+def _single_forms(machine: Machine, shape: Shape) -> dict[str, ValueType]:
+    assigned = {name: form for name, form in shape.implicit.items() if name in machine._fields.data}
+    forms = shape.fields | assigned
+    return {shape.attribute(name): forms[name] for name in forms if not name.startswith("@")}
+
+
+def _single_values(
+    release: Release, forms: dict[str, ValueType], ranks: range, wanted: str | None
+) -> dict[str, Any]:
+    names = [*forms][ranks.start : ranks.stop] if wanted is None else [*forms.keys() & {wanted}]
+    length_max = CELL_LENGTH_MAX if wanted is None else ITEM_LENGTH_MAX
+    rows = []
+    for name in names:
+        data = "(not set)"
+        if hasattr(release.machine, name):
+            data = Redactor(release, forms[name], name).shown(getattr(release.machine, name))
+        rows.append([name, forms[name].title, _text(data, length_max)])
+    return {"type": "", "columns": ["field", "type", "value"], "rows": rows}
+
+
+def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dict[str, Any]:
+    table = vars(release.machine)[name]
+    if wanted is None:
+        keys = [*map(table.key_of, keys_at(table.data, [*ranks]))]
+    else:
+        keys = [_read_key(table, wanted)]
+    length_max = CELL_LENGTH_MAX if wanted is None else ITEM_LENGTH_MAX
+    key_redactor = Redactor(release, table.names, name)
+    redactor = Redactor(release, table.form, name)
+    items = []
+    for key in keys:
+        if key in table:  # it may have expired
+            key_text = _text(key_redactor.shown(key), ITEM_LENGTH_MAX)
+            items.append((key_text, redactor.fields(key_text, table[key])))
+    all_columns = dict.fromkeys(column for _, fields in items for column in fields)
+    columns = [*islice(all_columns, COLUMNS_MAX)]
+    rows = [
+        [key_text, *(_text(fields.get(column, ""), length_max) for column in columns)]
+        for key_text, fields in items
+    ]
+    title = f"dict[{table.names.title}, {table.form.title}]"
+    return {"type": title, "columns": ["key", *columns], "rows": rows}
+
+
+def _read_key(table: Any, text: str) -> Any:
+    try:
+        return table.names.read(text)
+    except (msgspec.DecodeError, ValueError):
+        raise CommandError(
+            f"the keys of {table.title} are {table.names.title}; write one as the table shows it"
+        ) from None
+
+
+class Redactor:
+    """Turns the values in a machine's field `name` into plain data without secrets."""
+
+    def __init__(self, release: Release, form: ValueType, name: str) -> None:
+        self._methods = release.shape.methods
+        self._form = form
+        self._hides_all = holds_secret(form.codec) or bool(SECRET_NAME.search(name))
+        self._secret_names = set(release.secrets)
+        for record in form.traits.records:
+            aliases = aliases_of(record.cls)
+            for field, codec in record.fields:
+                names = {field.name, field.stored_name, field.own_name, aliases.get(field.name, "")}
+                if holds_secret(codec) or any(map(SECRET_NAME.search, names)):
+                    self._secret_names |= names - {""}
+                    if record.is_array:  # its fields are shown without their names
+                        self._hides_all = True
+        members = getattr(form.codec, "members", [form.codec])
+        self._has_records = any(isinstance(member.bare, RecordCodec) for member in members)
+
+    def shown(self, value: Any) -> Any:
+        return REDACTED if self._hides_all else self._hidden(self._form.shown(value))
+
+    def fields(self, key: str, value: Any) -> dict[str, Any]:
+        """An item's data by column."""
+        data = self.shown(value)
+        if isinstance(value, Timer) and isinstance(data, dict):
+            data["error"] = without_secret_values(value.error)
+            if self._takes_secrets(value.command):
+                data["arguments"] = REDACTED
+        if self._has_records and isinstance(data, dict):
+            return data
+        if isinstance(data, list) and hasattr(value, "_fields"):  # a NamedTuple
+            return dict(zip(value._fields, data, strict=False))
+        return {"value": REDACTED if self._is_secret(key) else data}
+
+    def _takes_secrets(self, command: str) -> bool:
+        method = self._methods.get(command)
+        if method is None or any(form.traits.has_secrets for form in method.forms):
+            return True
+        return any(map(SECRET_NAME.search, method.signature.parameters))
+
+    def _is_secret(self, name: str) -> bool:
+        return name in self._secret_names or bool(SECRET_NAME.search(name))
+
+    def _hidden(self, data: Any) -> Any:
+        if isinstance(data, list | tuple | set | frozenset):
+            return [*map(self._hidden, islice(data, ITEM_LENGTH_MAX))]
+        if not isinstance(data, dict):
+            return data
+        shown = {}
+        for key, part in islice(data.items(), ITEM_LENGTH_MAX):
+            is_secret = part is not None and self._is_secret(str(key))
+            shown[str(key)] = REDACTED if is_secret else self._hidden(part)
+        return shown
+
+
+def _text(data: Any, length_max: int) -> str:
+    if not isinstance(data, str | dict | list | int | float | None):
+        data = _leaf_text(data)
+    if not isinstance(data, str):
+        data = json.dumps(data, ensure_ascii=False, default=_leaf_text)
+    return str(data) if len(data) <= length_max else f"{data[:length_max]}…"
+
+
+def _leaf_text(value: Any) -> str:
+    """The text of a value that JSON lacks, as a client would send it."""
+    if isinstance(value, bytes | bytearray):
+        return value[: 4 * ITEM_LENGTH_MAX].decode(errors="backslashreplace")
+    return str(msgspec.to_builtins(value, enc_hook=str))

@@ -1,0 +1,109 @@
+"""The pages of a machine's state that the status page shows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import date
+from typing import Any, NamedTuple
+
+import pytest
+from pydantic import SecretStr
+
+from pyraft_fast import Machine, Timers, write
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._preview import CELL_LENGTH_MAX, SINGLE_VALUES
+from pyraft_fast.testing import Cluster
+
+
+@dataclass
+class Card:
+    pin: SecretStr
+
+
+@dataclass
+class User:
+    bio: str
+    password_hash: str
+    cards: list[Card]
+
+
+class Login(NamedTuple):
+    name: str
+    password: str
+
+
+class Site(Machine):
+    users: dict[int, User]
+    tokens: dict[str, SecretStr]
+    logins: dict[str, Login]
+    settings: dict[str, str]
+    grids: dict[tuple[date, str], dict[tuple[int, int], bytes]]
+    timers: Timers
+    jwt_secret: str = "sesame"
+    visits: int = 2**60 + 1
+    owner: str
+
+    @write
+    def fill(self) -> None:
+        for id in range(25):
+            self.users[id] = User("x" * 1000, "sesame", [Card(SecretStr("sesame"))])
+        del self.users[3]
+        self.tokens["ann"] = SecretStr("sesame")
+        self.logins["ann"] = Login("ann", "sesame")
+        self.settings.update(db_password="sesame", color="red")
+        self.grids[date(2030, 1, 1), "é"] = {(1, 2): b"\xff"}
+        self.timers.after(60, key="later").renew(SecretStr("sesame"))
+        self.timers.after(60, key="again").fill()
+
+    @write
+    def renew(self, token: SecretStr) -> None:
+        self.tokens["ann"] = token
+
+
+@pytest.fixture(scope="module")
+def site() -> Iterator[Cluster]:
+    with Cluster(Site, nodes=1) as cluster:
+        cluster[Site].fill()
+        yield cluster
+
+
+def page(site: Cluster, part: str, offset: int = 0, key: str | None = None) -> Any:
+    return site.node.engine.preview("site", part, offset, key).get()
+
+
+def test_a_record_has_a_column_per_field(site: Cluster) -> None:
+    users = page(site, "")
+    assert users["columns"] == ["key", "bio", "password_hash", "cards"]
+    cut = "x" * CELL_LENGTH_MAX + "…"
+    assert users["rows"][0] == ["0", cut, "(redacted)", '[{"pin": "(redacted)"}]']
+    assert page(site, "users", key="0")["rows"][0][1] == "x" * 1000
+
+
+def test_each_shown_key_can_be_looked_up_and_reveals_no_secret(site: Cluster) -> None:
+    for part in page(site, "")["counts"]:
+        rows = page(site, part)["rows"]
+        assert rows and "sesame" not in str(rows)
+        for key, *_ in rows:
+            (row,) = page(site, part, key=key)["rows"]
+            assert row[0] == key and "sesame" not in str(row)
+    assert ["color", "red"] in page(site, "settings")["rows"]
+    assert [row[2] for row in page(site, "timers")["rows"]] == ["(redacted)", "[]"]
+
+
+def test_single_values_share_a_table(site: Cluster) -> None:
+    assert page(site, SINGLE_VALUES)["rows"][1:] == [
+        ["visits", "int", str(2**60 + 1)],
+        ["owner", "str", "(not set)"],
+    ]
+
+
+def test_an_offset_behind_the_end_gives_the_last_page(site: Cluster) -> None:
+    assert [row[0] for row in page(site, "users", 10**30)["rows"]] == ["21", "22", "23", "24"]
+    assert page(site, "users", -5)["from"] == 0
+
+
+def test_a_wrong_key_finds_nothing_or_gets_advice(site: Cluster) -> None:
+    assert page(site, "users", key="3")["rows"] == []
+    with pytest.raises(CommandError, match="are int"):
+        page(site, "users", key="ann")
