@@ -70,7 +70,7 @@ HOT = {
     "driver", "follower", "log", "raft", "reads", "replication", "reply_budget", "window",
     "_index", "runner", "engine", "script_run", "scripts", "store", "strings", "words",
     "_watch", "query", "transactions", "propose", "calls", "arguments", "executor", "results",
-    "_msgpack", "_cython", "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
+    "_msgpack", "_raw_text", "_cython", "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
 
 

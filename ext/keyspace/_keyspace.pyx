@@ -57,6 +57,16 @@ from cpython.unicode cimport (
 )
 from libc.string cimport memcpy, memmove, memset, strlen
 
+from pyraft_fast._native._raw_text cimport (
+    NO_DEPTH,
+    RAW_BYTES_MIN,
+    RawText,
+    decode_raw,
+    long_word,
+    raw_counter,
+    raw_text_in,
+)
+
 cdef extern from "pythread.h":
     unsigned long PyThread_get_thread_ident() nogil
 
@@ -88,6 +98,7 @@ include "_keyspace_storable.pxi"
 include "_keyspace_packed.pxi"
 include "_keyspace_strings.pxi"
 include "_keyspace_views.pxi"
+include "_keyspace_raw.pxi"
 include "_keyspace_outcome.pxi"
 include "_keyspace_writing.pxi"
 include "_keyspace_enums.pxi"
@@ -546,11 +557,14 @@ cdef class Keyspace(GrowingDict):
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
     cdef object warm  # their keys, oldest first
     cdef Py_ssize_t scanned  # the work of views; see SCANNED_MAX
+    cdef public bint keeps_raw  # its containers may hold raw texts; see _keyspace_raw.pxi
+    cdef set exposed  # the keys of large containers that hold none, and get none
 
     def __cinit__(self, KeyTracker tracker=None, /):
         self.tracker = KeyTracker() if tracker is None else tracker
         self.warm_max = -1
         self.warm = deque()
+        self.exposed = set()
 
     def __init__(self, KeyTracker tracker=None, /):
         """Keyspaces that share `tracker` are tracked together."""
@@ -590,6 +604,10 @@ cdef class Keyspace(GrowingDict):
 
     cdef int place(self, object key, object value) except -1:
         """Set a key without tracking it."""
+        if type(value) is RawText:
+            return self.put(key, str(value) if self.warm_max < 0 else packed_raw(<RawText> value))
+        if self.exposed and PyDict_GetItemWithError(self, key) != <PyObject*> value:
+            self.exposed.discard(key)
         if self.warm_max < 0 or is_narrow(<PyObject*> value):
             return self.put(key, value)
         if Py_TYPE(value) == &PyUnicode_Type:
@@ -634,7 +652,7 @@ cdef class Keyspace(GrowingDict):
         """Unpack the value at `key`. A collection then stays unpacked."""
         cdef PyObject* found
         kept = packed  # keeps its address from being reused
-        value = thawed(kept)
+        value = thawed(kept, self.keeps_raw)
         if type(value) is str or type(value) is bytes:
             return value
         found = PyDict_GetItemWithError(self, key)
@@ -642,6 +660,8 @@ cdef class Keyspace(GrowingDict):
             return value if found is NULL else self.live(key)
         if PyUnicode_Check(key) and type(key) is not str:
             key = str.__str__(key)  # a str subclass could make the dict rebuild its table
+        if self.exposed:
+            self.exposed.discard(key)
         self.put(key, value)
         self.mark_warm(key)
         return value
@@ -676,8 +696,10 @@ cdef class Keyspace(GrowingDict):
         """Like `get_for_update`, but may return a view for a write with these words.
 
         If the key is missing, that is an empty view of `new_kind`, unless `new_kind` is None. Its
-        first change creates the key.
+        first change creates the key. The words are adapted to the container, as by `adapt`.
         """
+        if _raw_count[0]:
+            adapt_words(self, key, words)
         self.tracker.guard.change(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
@@ -690,6 +712,15 @@ cdef class Keyspace(GrowingDict):
             if view is not None:
                 return self.lent(key, view, is_digested)
         return self.lent(key, self.held(key, found), is_digested)
+
+    def takes_raw(self, key, /):
+        """Whether the container at `key` may get a raw text. Ask before fetching it."""
+        return takes_raw(self, key)
+
+    def adapt(self, key, words, /):
+        """Decode a command's raw words in place, unless `takes_raw` allows them."""
+        if _raw_count[0]:
+            adapt_words(self, key, words)
 
     def pairs(self, /):
         """All keys and values, for reading only."""
@@ -782,6 +813,7 @@ cdef class Keyspace(GrowingDict):
             and (isinstance(value, deque) or (type(value) is list and tracker.is_stranger()))
             and len(value) <= PLAIN_LIST_MAX
         )
+        expose(self, key, value)
         if is_list and is_keeping:
             value = list(value)
             self.put(key, value)
@@ -799,6 +831,7 @@ cdef class Keyspace(GrowingDict):
         self.tracker.guard.change(key)
         value = self.held(key, found)
         if self.tracker.is_sealed() and not is_fixed(<PyObject*> value):
+            expose(self, key, value)
             return self.tracker.copy_of(key, value)
         given = self.handed(key, value)
         if self.tracker.noting():
@@ -899,6 +932,7 @@ cdef class Keyspace(GrowingDict):
             return default
         self.tracker.check_change(key)
         value = thawed(<object> found) if is_packed(found) else <object> found
+        expose(self, key, value)
         if self.tracker.keeping():
             value = self.handed(key, value)
             self.tracker.stored.take(key, value)
@@ -916,6 +950,7 @@ cdef class Keyspace(GrowingDict):
         item = dict.popitem(self)
         if is_packed(<PyObject*> item[1]):
             item = item[0], thawed(item[1])
+        expose(self, item[0], item[1])
         if self.tracker.keeping():
             self.clear_deadline(item[0])
         if self.tracker.noting():
@@ -974,6 +1009,7 @@ cdef class Keyspace(GrowingDict):
         other.tracker.exchange(other, self)
         self.swap(other)
         self.warm, other.warm = other.warm, self.warm
+        self.exposed, other.exposed = other.exposed, self.exposed
 
     def values(self, /):
         """As `dict.values`."""

@@ -255,6 +255,8 @@ cdef u64 walk(object value, int level) except? 0:
         return mixed(IS_FLOAT, digest_bits(PyFloat_AS_DOUBLE(value)))
     if PyBytes_Check(value):
         return stretch(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, level)
+    if type(value) is RawText:
+        return raw_digest(<RawText> value, level)
     cdef int form = form_of(value)
     if form != NO_FORM:
         return known(value, form, level)

@@ -40,7 +40,7 @@ cdef class FullCheck:
         elif kind == WRONG:
             self.has_unstorable = True
             value = rejoined(value) if type(value) is str else None
-        if type(value) is str or type(value) is bytes:
+        if type(value) is str or type(value) is bytes or type(value) is RawText:
             self.values += len(value) // BYTES_PER_VALUE
         return walk(value, WHOLE) if self.values <= self.values_max else 0
 

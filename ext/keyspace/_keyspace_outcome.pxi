@@ -52,6 +52,16 @@ cdef class Outcome:
         if self.is_open:
             self.word = mixed(self.word, walk(value, WHOLE))
 
+    def add_words(self, list words not None, /):
+        """Like `add`, for a command. Its words count by their bytes, so none has to be decoded."""
+        cdef u64 state = mixed(IS_LIST, len(words))
+        cdef u64 part
+        if self.is_open:
+            for word in words:
+                part = walk(word, WHOLE) if is_ascii(word) else stored_digest(word, True, WHOLE)
+                state = mixed(state, part)
+            self.word = mixed(self.word, state)
+
     def add_items(self, str title, dict changes, dict deadlines, /):
         """Like `add`, for the changes to one part of a machine's state."""
         cdef u64 due

@@ -51,13 +51,14 @@ cdef inline bint is_narrow(PyObject* value) noexcept:
     """Whether a value is never packed, being neither a collection nor a wide string."""
     if kind_of(value) == &PyUnicode_Type:
         return PyUnicode_KIND(<object> value) == 1
-    return is_fixed(value)
+    return is_fixed(value) and not is_raw(value)
 
 
-cdef object thawed(object packed):
-    """Unpack a value into a new object."""
+cdef object thawed(object packed, bint keeps_raw=False):
+    """Unpack a value into a new object. With `keeps_raw`, a hash or list may get raw texts."""
+    cdef bint is_raw_form = _forms_by_code[(<packed_value*> packed).code] in (IS_DICT, FORM_RUN)
     kept = packed  # the data may drop it: Python 3.10 and 3.11 collect garbage while it is read
-    code, plain = _unpack(kept)
+    code, plain = _unpack(kept, 1 if keeps_raw and is_raw_form else NO_DEPTH)
     kind = _kinds.get(code)
     if kind is None:
         return plain
@@ -160,6 +161,9 @@ cdef bint is_lasting(PyObject* value, int depth, Py_ssize_t* cost) except -1:
         return cost[0] >= 0 and (PyUnicode_KIND(<object> value) == 1 or is_text(<object> value))
     if kind == &PyBytes_Type:
         cost[0] -= PyBytes_GET_SIZE(<object> value)
+        return cost[0] >= 0
+    if is_raw(value):
+        cost[0] -= (<RawText> value).size
         return cost[0] >= 0
     if kind == &PyDict_Type or kind == &PyList_Type:
         return depth < NESTED_PACKED_MAX and refs_of(value) == 1 and all_last(value, depth, cost)

@@ -51,7 +51,7 @@ cdef int nature(object value) except -1:
     if kind == &PyLong_Type:
         PyLong_AsLongLongAndOverflow(value, &overflow)
         return PLAIN if overflow == 0 or (overflow > 0 and value.bit_length() <= 64) else WRONG
-    if value is True or value is False:
+    if value is True or value is False or type(value) is RawText:
         return PLAIN
     form = _forms.get(type(value))
     if form is None or (form == FORM_ITEMS and type(value.items) is not list):  # or a reply
@@ -97,7 +97,7 @@ cdef inline bint is_fixed(PyObject* value) noexcept:
     return (
         kind == &PyUnicode_Type or kind == &PyLong_Type or kind == &PyFloat_Type
         or kind == &PyBytes_Type or value == <PyObject*> None
-        or value == <PyObject*> True or value == <PyObject*> False
+        or value == <PyObject*> True or value == <PyObject*> False or is_raw(value)
     )
 
 
@@ -136,7 +136,7 @@ cdef object places(object held):
 
 
 cdef object copy_of(object value, Py_ssize_t* left, object other):
-    """Deep-copy a value until the budget `left` runs out.
+    """Deep-copy a value until the budget `left` runs out. Raw texts are decoded.
 
     `other(value)` copies anything that is not a plain container or scalar.
     """
@@ -144,6 +144,8 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
     cdef PyObject* key
     cdef PyObject* item
     cdef Py_ssize_t at = 0
+    if type(value) is RawText:
+        return str(value)
     if is_fixed(<PyObject*> value) or is_enum(value):
         return value
     if left[0] < PY_SSIZE_T_MAX:
@@ -155,7 +157,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         if kind == &PyDict_Type:
             copy = PyDict_Copy(value)
             while PyDict_Next(copy, &at, &key, &item):
-                if not is_fixed(item):
+                if is_raw(item) or not is_fixed(item):
                     PyDict_SetItem(copy, <object> key, copy_of(<object> item, left, other))
             return copy
         if kind != &PyList_Type and kind != &PyTuple_Type:
@@ -163,7 +165,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         copy = list(value)
         for at in range(len(copy)):
             item = <PyObject*> PyList_GET_ITEM(copy, at)
-            if not is_fixed(item):
+            if is_raw(item) or not is_fixed(item):
                 copy[at] = copy_of(<object> item, left, other)
         return copy if kind == &PyList_Type else tuple(copy)
     finally:

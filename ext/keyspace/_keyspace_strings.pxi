@@ -53,7 +53,7 @@ cdef object type_of(PyObject* value):
 @cython.final
 @cython.no_gc
 cdef class StringView:
-    """The bytes of a str, a bytes object or a packed string. Only a non-ASCII str is copied."""
+    """The bytes of a string in any of its forms. Only a non-ASCII str is copied."""
 
     cdef object owner
     cdef const char* data
@@ -64,6 +64,8 @@ cdef class StringView:
         if header:
             self.data = <const char*> (<packed_value*> value).data + header
             self.size = (<packed_value*> value).size - header
+        elif type(value) is RawText:
+            self.data, self.size = (<RawText> value).data, (<RawText> value).size
         elif type(value) is str and PyUnicode_IS_ASCII(value):
             self.data, self.size = <const char*> PyUnicode_DATA(value), PyUnicode_GET_LENGTH(value)
         else:
@@ -167,7 +169,7 @@ cdef u64 stored_digest(object value, bint as_bytes, int level) except? 0:
     """The digest of a stored value, packed or not. `as_bytes` digests a str by its UTF-8 form."""
     cdef StringView view
     kind = type_of(<PyObject*> value)
-    if kind is bytes or (kind is str and as_bytes and not is_ascii(value)):
+    if kind is bytes or (as_bytes and (kind is str or kind is RawText) and not is_ascii(value)):
         try:
             view = StringView(value)
         except UnicodeEncodeError:  # a lone surrogate; such a str is never packed

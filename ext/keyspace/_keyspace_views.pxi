@@ -69,8 +69,21 @@ cdef inline object decoded(Cursor at):
     return word_text(<const char*> text.data, text.size)
 
 
-cdef inline object encoded(str word, Text* text):
+cdef inline object value_at(Cursor at):
+    """Like `decoded`, for the value of a field or the element of a list, which may stay raw."""
+    cdef Text text = text_at(at)
+    if text.size < RAW_BYTES_MIN:
+        return word_text(<const char*> text.data, text.size)
+    return long_word(<const char*> text.data, text.size)
+
+
+cdef inline object encoded(object word, Text* text):
     """Point `text` at a word's bytes, and return the object that keeps them alive."""
+    if type(word) is RawText:
+        text[0] = Text(<Cursor> (<RawText> word).data, (<RawText> word).size)
+        return word
+    if type(word) is not str:
+        raise TypeError("a packed collection holds only strings")
     if PyUnicode_IS_ASCII(word):
         text[0] = Text(<Cursor> PyUnicode_DATA(word), PyUnicode_GET_LENGTH(word))
         return word
@@ -192,9 +205,9 @@ cdef class PackedView:
         cdef Cursor at = self.entry(start)
         for done in range(count):
             place = (count - 1 - done if backwards else done) << in_pairs
-            fill(found, place, decoded(at))
+            fill(found, place, value_at(at) if type(self) is PackedList else decoded(at))
             if in_pairs and self.layout == TWO_TEXTS:
-                fill(found, place + 1, decoded(after_text(at)))
+                fill(found, place + 1, value_at(after_text(at)))
             elif in_pairs:
                 fill(found, place + 1, score_at(after_text(at)))
             at = after_entry(at, self.layout)
@@ -234,7 +247,7 @@ cdef class PackedView:
         self.is_new = False
         return 0
 
-    cdef int put_word(self, Cursor start, Cursor stop, str word) except -1:
+    cdef int put_word(self, Cursor start, Cursor stop, object word) except -1:
         """Replace one string with `word`, or insert it as an entry if `start` is `stop`."""
         cdef Text text
         _owner = encoded(word, &text)
@@ -268,17 +281,17 @@ cdef class PackedHash(PackedView):
 
     def get(self, field, default=None, /):
         cdef Cursor at = self.find(field)
-        return default if at is NULL else decoded(after_text(at))
+        return default if at is NULL else value_at(after_text(at))
 
     def pop(self, field, default, /):
         cdef Cursor at = self.find(field)
         if at is NULL:
             return default
-        value = decoded(after_text(at))
+        value = value_at(after_text(at))
         self.remove(at)
         return value
 
-    def __setitem__(self, str field not None, str value not None):
+    def __setitem__(self, str field not None, value):
         cdef Text name, text
         cdef Cursor at = self.find(field)
         cdef unsigned char* gap
@@ -348,28 +361,28 @@ cdef class PackedList(PackedView):
     """Stands in for a RedisList."""
 
     def __getitem__(self, Py_ssize_t index):
-        return decoded(self.indexed(index))
+        return value_at(self.indexed(index))
 
-    def __setitem__(self, Py_ssize_t index, str element not None):
+    def __setitem__(self, Py_ssize_t index, element):
         cdef Cursor at = self.indexed(index)
         self.put_word(at, after_text(at), element)
 
     def between(self, Py_ssize_t start, Py_ssize_t stop, /):
         return self.listed(start, stop, False, False)
 
-    def append(self, str element not None, /):
+    def append(self, element, /):
         self.put_word(self.end, self.end, element)
 
-    def appendleft(self, str element not None, /):
+    def appendleft(self, element, /):
         self.put_word(self.first, self.first, element)
 
     def extend(self, elements, /):
         for element in elements:
-            self.put_word(self.end, self.end, <str?> element)
+            self.put_word(self.end, self.end, element)
 
     def extendleft(self, elements, /):
         for element in elements:
-            self.put_word(self.first, self.first, <str?> element)
+            self.put_word(self.first, self.first, element)
 
     def pop(self, /):
         return self.take_at(-1)
@@ -379,7 +392,7 @@ cdef class PackedList(PackedView):
 
     cdef object take_at(self, Py_ssize_t index):
         cdef Cursor at = self.indexed(index)
-        element = decoded(at)
+        element = value_at(at)
         self.remove(at)
         return element
 
@@ -548,6 +561,8 @@ cdef PackedView open_view(
             if not (is_common(word) or is_text(<object> word)):  # its bytes stand for another str
                 return None
             cost += ELEMENT_COST + PyUnicode_GET_LENGTH(<object> word)
+        elif is_raw(word):
+            cost += ELEMENT_COST + (<RawText> word).size
         elif is_write or not is_fixed(word):  # a read may look for a number, and will not find it
             return None
     if is_write and cost > PACKED_COST_MAX:

@@ -188,7 +188,7 @@ cdef class LuaState:
             push(lua, name, PLAIN)
             count_down_from(lua, steps)
             status = self.call(3, 1, 1)
-            return status == 0, read(lua, -1, 0)
+            return status == 0, read(lua, -1, 0, keeps_raw=status == 0)
         finally:
             self.journal = None
             clear_heap(&self.bounds.heap)

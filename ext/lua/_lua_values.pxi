@@ -1,5 +1,7 @@
 # Converts command replies to Lua values, and script results to replies.
 
+from pyraft_fast._native._raw_text cimport RAW_BYTES_MIN, RAW_DEPTH_MAX, RawText, long_word
+
 cdef enum:
     PLAIN = 0  # in place of a RESP version: convert plain Python values, not replies
     NESTING_MAX = 100  # depth of tables in a script's result
@@ -65,6 +67,8 @@ cdef int push(lua_State* lua, object value, int protocol) except -1:
         push_list(lua, value, protocol)
     elif kind is Status:
         push_named_text(lua, b"ok", str(value))
+    elif kind is RawText:
+        push_raw(lua, value)
     elif kind is NativeFunction:
         push_native(lua, value)
     elif callable(value):
@@ -86,11 +90,20 @@ cdef int push_text(lua_State* lua, str value) except -1:
     return 0
 
 
+cdef int push_raw(lua_State* lua, RawText text) except -1:
+    push_string(lua, text.data, text.size)
+    return 0
+
+
 cdef int push_words(lua_State* lua, object words, Py_ssize_t start, Py_ssize_t end) except -1:
     cdef Py_ssize_t place
     lua_createtable(lua, <int> (end - start), 0)
     for place in range(start, end):
-        push_text(lua, str(words[place]))
+        word = words[place]
+        if type(word) is RawText:
+            push_raw(lua, word)
+        else:
+            push_text(lua, str(word))
         lua_rawseti(lua, -2, <int> (place - start) + 1)
     return 0
 
@@ -190,12 +203,19 @@ cdef list words_of(lua_State* lua, object journal):
     cdef double number
     cdef char[INTEGER_CHARS_MAX] digits
     cdef char* digits_end = &digits[0] + INTEGER_CHARS_MAX
+    cdef bint has_raw = False
     cdef list words = [None] * lua_gettop(lua)
     for place in range(1, len(words) + 1):
         kind = lua_type(lua, place)
         if kind == LUA_TSTRING:
             data = lua_tolstring(lua, place, &size)
-            word = name_text(data, size) if place == 1 else word_text(data, size)
+            if place == 1:
+                word = name_text(data, size)
+            elif size < RAW_BYTES_MIN:
+                word = word_text(data, size)
+            else:
+                word = long_word(data, size)
+                has_raw |= type(word) is RawText
         elif kind == LUA_TNUMBER:
             number = lua_tonumber(lua, place)
             if -DIGITS_END < number < DIGITS_END and is_whole(number):
@@ -206,11 +226,16 @@ cdef list words_of(lua_State* lua, object journal):
         else:
             return None
         words[place - 1] = word
+    if has_raw:
+        journal.filter_values(words)
     return words
 
 
-cdef object read(lua_State* lua, int place, int depth):
-    """Convert a value on the stack to a reply. A negative `place` counts from the top."""
+cdef object read(lua_State* lua, int place, int depth, bint keeps_raw=False):
+    """Convert a value on the stack to a reply. A negative `place` counts from the top.
+
+    With `keeps_raw`, a long string stays raw, also in the outer levels of arrays.
+    """
     cdef int kind = lua_type(lua, place)
     cdef size_t size
     cdef const char* data
@@ -221,6 +246,8 @@ cdef object read(lua_State* lua, int place, int depth):
         raise CommandError("the script's result is too large to send")
     if kind == LUA_TSTRING:
         data = lua_tolstring(lua, place, &size)
+        if keeps_raw and size >= RAW_BYTES_MIN and depth <= RAW_DEPTH_MAX:
+            return long_word(data, size)
         return word_text(data, size)
     if kind == LUA_TNUMBER:
         number = lua_tonumber(lua, place)
@@ -235,12 +262,12 @@ cdef object read(lua_State* lua, int place, int depth):
         return CommandError("reached lua stack limit")
     lua_pushvalue(lua, place)
     try:
-        return read_table(lua, depth + 1)
+        return read_table(lua, depth + 1, keeps_raw)
     finally:
         lua_settop(lua, -2)
 
 
-cdef object read_table(lua_State* lua, int depth):
+cdef object read_table(lua_State* lua, int depth, bint keeps_raw):
     """Convert the table on top of the stack to a reply."""
     cdef int place = 1
     if has(lua, "err", 3, LUA_TSTRING):
@@ -271,7 +298,7 @@ cdef object read_table(lua_State* lua, int depth):
         if lua_type(lua, -1) == LUA_TNIL:
             lua_settop(lua, -2)
             return items
-        items.append(take(lua, depth))
+        items.append(take(lua, depth, keeps_raw))
         place += 1
 
 
@@ -289,9 +316,9 @@ cdef bint has(lua_State* lua, const char* name, size_t size, int kind) noexcept:
     return False
 
 
-cdef object take(lua_State* lua, int depth):
+cdef object take(lua_State* lua, int depth, bint keeps_raw=False):
     """Pop the top value and convert it."""
-    value = read(lua, -1, depth)
+    value = read(lua, -1, depth, keeps_raw)
     lua_settop(lua, -2)
     return value
 

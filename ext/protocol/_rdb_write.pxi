@@ -9,6 +9,8 @@ from cpython.unicode cimport PyUnicode_DATA, PyUnicode_GET_LENGTH
 from cython cimport final, internal
 from libc.string cimport memcpy
 
+from pyraft_fast._native._raw_text cimport RawText
+
 cdef extern from "Python.h":
     bint PyUnicode_IS_COMPACT_ASCII(object text)
 
@@ -54,13 +56,15 @@ cdef class Output:
         for place in range(width - 1, -1, -1):
             self.little(value >> 8 * place, 1)
 
-    cdef inline int text(self, str text, bint in_listpack) except -1:
+    cdef inline int text(self, object text, bint in_listpack) except -1:
         cdef bytes encoded
         cdef const void* start
         cdef Py_ssize_t size
-        if text is None:
-            raise TypeError("expected str, got None")
-        if PyUnicode_IS_COMPACT_ASCII(text):
+        if type(text) is RawText:
+            start, size = (<RawText> text).data, (<RawText> text).size
+        elif type(text) is not str:
+            raise TypeError(f"expected str, got {type(text).__name__}")
+        elif PyUnicode_IS_COMPACT_ASCII(text):
             start, size = PyUnicode_DATA(text), PyUnicode_GET_LENGTH(text)
         else:
             encoded = text.encode("utf-8", "surrogateescape")

@@ -40,6 +40,8 @@ from cpython.object cimport Py_TYPE, PyObject, PyTypeObject
 from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
 from libc.string cimport memchr, memcpy, memmove
 
+from pyraft_fast._native._raw_text cimport RAW_BYTES_MIN, RawText, ValueFilter, long_word
+
 include "limits.pxi"
 
 cdef extern from "Python.h":

@@ -279,6 +279,8 @@ cdef int put_value(Out* out, object value, int depth) except -1:
         return put_dict(out, <dict> value, depth)
     if kind is float:
         return put_float(out, value)
+    if kind is RawText:
+        return put_bulk(out, (<RawText> value).data, (<RawText> value).size)
     return put_other(out, value, depth)
 
 
@@ -479,6 +481,9 @@ cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     elif type(value) is EncodedReply:
         extend_encoded(out, (<EncodedReply> value).data)
         return
+    elif type(value) is RawText and is_direct((<RawText> value).size):
+        extend_bulk(out, (<RawText> value).data, (<RawText> value).size)
+        return
     start(&buffer, few, proto, REPLY_BYTES_MAX, NULL if source is None else <PyObject*> source)
     try:
         put_whole(&buffer, value)
@@ -544,6 +549,8 @@ cdef int put_word(Out* out, object word, object number) except -1:
         return put_text(out, word)
     if isinstance(word, str):
         return put_wide_text(out, word)
+    if type(word) is RawText:
+        return put_value(out, word, 0)
     if isinstance(word, bool):
         raise CommandError(f"word {number}: a bool is no word of a command")
     if isinstance(word, int):

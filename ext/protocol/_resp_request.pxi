@@ -7,7 +7,7 @@ cdef class Parser(_Inbox):
 
     `bulk_bytes_max` limits the size of a word, `argc_max` the number of words, and
     `command_bytes_max` their total size. `inline_bytes_max` limits an inline command or header
-    line.
+    line. With a `value_filter`, long values stay raw; see _raw_text.pyx.
     """
 
     def __cinit__(
@@ -17,6 +17,7 @@ cdef class Parser(_Inbox):
         Py_ssize_t argc_max=ARGC_MAX,
         Py_ssize_t inline_bytes_max=INLINE_BYTES_MAX,
         Py_ssize_t command_bytes_max=COMMAND_BYTES_MAX,
+        ValueFilter value_filter=None,
     ):
         if inline_bytes_max < LINE_BYTES_LEAST:
             raise ValueError(f"inline_bytes_max is at least {LINE_BYTES_LEAST}")
@@ -24,6 +25,7 @@ cdef class Parser(_Inbox):
         self.argc_max = argc_max
         self.line_bytes_max = inline_bytes_max
         self.command_bytes_max = command_bytes_max
+        self.value_filter = value_filter
         self.bulk = -1
 
     @property
@@ -73,6 +75,9 @@ cdef class Parser(_Inbox):
             return None
         words = self.words
         self.words = None
+        if self.has_raw:
+            self.has_raw = False
+            (<ValueFilter> self.value_filter).apply(words)
         return words
 
     cdef int begin_array(self) except -2:
@@ -132,7 +137,6 @@ cdef class Parser(_Inbox):
         cdef const char* after
         cdef Py_ssize_t size = 0
         cdef Py_ssize_t bulk = self.bulk
-        cdef PyObject* word
         cdef int found
         while self.left:
             if bulk < 0:
@@ -158,11 +162,14 @@ cdef class Parser(_Inbox):
                 break
             if p[bulk] != 13 or p[bulk + 1] != 10:
                 return self.fail("expected CR LF after bulk")
-            if PyList_GET_SIZE(words):
-                word = resp_word_pointer(p, bulk)
+            if not PyList_GET_SIZE(words):
+                resp_append(<PyObject*> words, resp_name_pointer(p, bulk))
+            elif bulk < RAW_BYTES_MIN or self.value_filter is None:
+                resp_append(<PyObject*> words, resp_word_pointer(p, bulk))
             else:
-                word = resp_name_pointer(p, bulk)
-            resp_append(<PyObject*> words, word)
+                word = long_word(p, bulk)
+                self.has_raw |= type(word) is RawText
+                words.append(word)
             p += bulk + 2
             bulk = -1
             self.left -= 1

@@ -52,6 +52,8 @@ from cpython.unicode cimport (
 from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcmp, memcpy, memmove, memset
 
+from pyraft_fast._native._raw_text cimport NO_DEPTH, RAW_BYTES_MIN, ValueFilter, long_word
+
 from pyraft_fast.errors import CommandError, InvariantError, ProtocolError, SnapshotError, check
 
 
@@ -122,12 +124,14 @@ def packb(value, /):
         drop(&out)
 
 
-def unpackb(buffer, /):
+def unpackb(buffer, int raw_depth=NO_DEPTH, /):
     """Decode the single value that fills `buffer`.
 
     Raises ProtocolError, with the offset, for truncated or trailing bytes, nesting deeper than
     NESTING_MAX, an extension type, or a dict key other than str, int or bytes. Overlong encodings
     are accepted, and the last of duplicate keys wins.
+
+    Long texts inside exactly `raw_depth` containers stay raw, unless they are keys.
     """
     cdef Py_buffer view
     cdef In source
@@ -136,6 +140,7 @@ def unpackb(buffer, /):
         source.data = <const unsigned char*> view.buf
         source.size = view.len
         source.at = source.owed = 0
+        source.raw_depth = raw_depth
         value = take(&source, 0)
         if source.at != source.size:
             raise ProtocolError(f"{source.size - source.at} bytes behind the value")

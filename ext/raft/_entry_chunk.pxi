@@ -40,8 +40,8 @@ cdef class ChunkItems:
     """Iterates over the items of a chunk.
 
     Consecutive items with a str key, a str value, the type `text_code` and no deadline are returned
-    together as one dict. That covers most data, and avoids temporary objects. Raises ProtocolError
-    like `unpackb` when it reaches bad bytes.
+    together as one dict, in which long values are raw. That covers most data, and avoids temporary
+    objects. Raises ProtocolError like `unpackb` when it reaches bad bytes.
     """
 
     cdef Py_buffer view
@@ -56,6 +56,7 @@ cdef class ChunkItems:
         self.source.data = <const unsigned char*> self.view.buf
         self.source.size = self.view.len
         self.source.at = self.source.owed = 0
+        self.source.raw_depth = NO_DEPTH
         self.text_code = text_code if text_code <= 0x7F else -1  # must encode as one byte
 
     def __init__(self, buffer, text_code=-1, /):
@@ -119,6 +120,9 @@ cdef class ChunkItems:
         if not find_text(source, &at, &value_size) or at + value_size != packed_size:
             return False
         key = word_text(<const char*> source.data + key_at, key_size)
-        texts[key] = word_text(<const char*> source.data + at, value_size)
+        if value_size < RAW_BYTES_MIN:
+            texts[key] = word_text(<const char*> source.data + at, value_size)
+        else:
+            texts[key] = long_word(<const char*> source.data + at, value_size)
         source.at = packed_size + 1
         return True

@@ -3,6 +3,8 @@
 # The bytes are a function of the value alone: the shortest form of each number, length and type,
 # floats always as 64 bit, dicts in insertion order. So every node writes the same bytes.
 
+from pyraft_fast._native._raw_text cimport RawText
+
 
 cdef enum:
     SLACK = 16  # headers are reserved at their maximum size
@@ -352,6 +354,8 @@ cdef int pack(Out* out, object value, int depth) except -1:
         return pack_dict(out, value if kind == &PyDict_Type else dict(value), depth)
     if PyUnicode_Check(value):
         return pack_text(out, value, depth)
+    if kind == <PyTypeObject*> RawText:
+        return put_text(out, (<RawText> value).data, (<RawText> value).size)
     if getattr(type(value), "__raft_packed__", False) is True:
         return put_argument(out, value.data)
     items = as_list(value)

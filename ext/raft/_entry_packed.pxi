@@ -27,7 +27,7 @@ def packed(unsigned char code, value, /):
         drop(&out)
 
 
-def unpacked(value, /):
+def unpacked(value, int raw_depth=NO_DEPTH, /):
     """Type code and plain value of what `packed` made."""
     cdef In source
     cdef packed_value* held = <packed_value*> value
@@ -36,6 +36,7 @@ def unpacked(value, /):
     source.data = held.data
     source.size = held.size
     source.at = source.owed = 0
+    source.raw_depth = raw_depth
     return held.code, take(&source, 0)
 
 

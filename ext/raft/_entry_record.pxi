@@ -204,14 +204,17 @@ cdef class CommandDecoder:
         if self.held:
             PyBuffer_Release(&self.view)
 
-    def take(self, Py_ssize_t count_max, /):
-        """The next commands, a list of (offset, words), at most `count_max`; empty at the end."""
+    def take(self, Py_ssize_t count_max, ValueFilter value_filter=None, /):
+        """The next commands, a list of (offset, words), at most `count_max`; empty at the end.
+
+        With a filter, long values stay raw.
+        """
         cdef list commands = []
         cdef In* source = &self.source
         while self.left > 0 and len(commands) < count_max:
             if source.at == source.size:
                 raise ProtocolError(f"{self.left} commands less than were announced")
-            commands.append(take_command(source))
+            commands.append(take_command(source, value_filter))
             self.left -= 1
         if self.left == 0 and source.at < source.size:
             raise ProtocolError("more commands than were announced")

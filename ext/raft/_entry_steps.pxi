@@ -15,14 +15,15 @@ cdef class StepDecoder:
     cdef bint is_dict
     cdef Py_ssize_t left  # elements that are not yet in it
 
-    def __cinit__(self, buffer, /):
+    def __cinit__(self, buffer, int raw_depth=NO_DEPTH, /):
         PyObject_GetBuffer(buffer, &self.view, PyBUF_SIMPLE)
         self.held = True
         self.source.data = <const unsigned char*> self.view.buf
         self.source.size = self.view.len
         self.source.at = self.source.owed = self.left = 0
+        self.source.raw_depth = raw_depth
 
-    def __init__(self, buffer, /):
+    def __init__(self, buffer, int raw_depth=NO_DEPTH, /):
         """Start decoding the single value that fills `buffer`. Raises ProtocolError."""
         cdef int lead = self.source.data[0] if self.source.size else 0xC1
         if lead == 0xDC or lead == 0xDD:

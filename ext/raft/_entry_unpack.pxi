@@ -10,6 +10,8 @@ cdef struct In:
     Py_ssize_t size
     Py_ssize_t at
     Py_ssize_t owed  # values that open containers still expect
+    int raw_depth  # long texts inside this many containers stay raw; see _raw_text.pyx
+    bint has_raw  # set when one does
 
 
 cdef object ends_early(Py_ssize_t at):
@@ -31,6 +33,16 @@ cdef inline object take_text(In* source, Py_ssize_t size, Py_ssize_t lead_at):
     cdef const unsigned char* data = source.data + source.at
     source.at += size
     return word_text(<const char*> data, size)
+
+
+cdef object take_long_text(In* source, Py_ssize_t size, int depth, Py_ssize_t lead_at):
+    if depth != source.raw_depth or not RAW_BYTES_MIN <= size <= source.size - source.at:
+        return take_text(source, size, lead_at)
+    word = long_word(<const char*> source.data + source.at, size)
+    source.at += size
+    if type(word) is RawText:
+        source.has_raw = True
+    return word
 
 
 cdef object take_bytes(In* source, Py_ssize_t size, Py_ssize_t lead_at):
@@ -119,6 +131,8 @@ cdef inline int take_entry(In* source, dict entries, int depth) except -1:
     if not is_key(source):
         raise ProtocolError(f"the value at byte {key_at} cannot be the key of a dict")
     key = take(source, depth + 1)
+    if type(key) is RawText:
+        key = str(key)
     source.owed -= 1
     entries[key] = take(source, depth + 1)
     return 0
@@ -162,6 +176,7 @@ cdef object take(In* source, int depth):
 
 cdef object take_wide(In* source, int lead, int depth, Py_ssize_t lead_at):
     """Values whose lead is 0xC0 to 0xDF, apart from the commonest."""
+    cdef Py_ssize_t size
     if 0xCA <= lead <= 0xD3:
         return take_number(source, lead, lead_at)
     if lead == 0xC0:
@@ -173,7 +188,8 @@ cdef object take_wide(In* source, int lead, int depth, Py_ssize_t lead_at):
     if 0xC4 <= lead <= 0xC6:
         return take_bytes(source, take_length(source, 1 << (lead - 0xC4), lead_at), lead_at)
     if lead == 0xDA or lead == 0xDB:
-        return take_text(source, take_length(source, 2 * (lead - 0xD9), lead_at), lead_at)
+        size = take_length(source, 2 * (lead - 0xD9), lead_at)
+        return take_long_text(source, size, depth, lead_at)
     if lead == 0xDC or lead == 0xDD:
         return take_list(source, take_length(source, 2 * (lead - 0xDB), lead_at), depth, lead_at)
     if lead == 0xDE or lead == 0xDF:
@@ -196,7 +212,7 @@ cdef object take_name(In* source):
     return take(source, 0)
 
 
-cdef tuple take_command(In* source):
+cdef tuple take_command(In* source, ValueFilter value_filter):
     """One array [offset, word, ...] as (offset, [word, ...])."""
     cdef Py_ssize_t lead_at = source.at
     cdef Py_ssize_t count, number
@@ -217,13 +233,22 @@ cdef tuple take_command(In* source):
         raise ProtocolError(f"the command at byte {lead_at} has no name")
     open_container(source, count, 0, lead_at)
     source.owed -= 1
+    source.raw_depth = NO_DEPTH
+    source.has_raw = False
     offset = take(source, 0)
     if not PyLong_Check(offset) or offset is True or offset is False:
         raise ProtocolError(f"the command at byte {lead_at} has no worker offset")
     words = PyList_New(count - 1)
     for number in range(count - 1):
         source.owed -= 1
-        word = take(source, 0) if number else take_name(source)
+        if number:
+            word = take(source, 0)
+        else:
+            word = take_name(source)
+            if value_filter is not None:
+                source.raw_depth = value_filter.raw_depth(offset, word)
         Py_INCREF(word)
         PyList_SET_ITEM(words, number, word)
+    if source.has_raw:
+        value_filter.apply_logged(offset, words)
     return offset, words

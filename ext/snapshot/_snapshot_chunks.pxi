@@ -205,5 +205,8 @@ cdef int write_leaf(Writer* writer, PyObject* value) except -1:
     elif kind_of(value) == &PyBytes_Type and size_of(value) > SLICE_LENGTH:
         write_long_head(writer, 0xC6, size_of(value))
         return write_raw(writer, data_of(value), size_of(value))
+    elif kind_of(value) == <PyTypeObject*> RawText and (<RawText> value).size > SLICE_LENGTH:
+        write_long_head(writer, 0xDB, (<RawText> value).size)
+        return write_raw(writer, <unsigned char*> (<RawText> value).data, (<RawText> value).size)
     pack(&writer.value, <object> value, 0)
     return spill(writer)

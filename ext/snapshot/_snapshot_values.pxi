@@ -45,7 +45,10 @@ cdef inline bint is_dict_key(PyObject* value) noexcept:
 
 cdef inline bint is_leaf(PyObject* value) noexcept:
     cdef PyTypeObject* kind = kind_of(value)
-    return is_dict_key(value) or kind == &PyFloat_Type or kind == &PyBool_Type or value == Py_None
+    return (
+        is_dict_key(value) or kind == &PyFloat_Type or kind == &PyBool_Type or value == Py_None
+        or kind == <PyTypeObject*> RawText
+    )
 
 
 cdef bint is_sorted_set(PyObject* value) except -1:

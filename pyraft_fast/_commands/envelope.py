@@ -16,6 +16,8 @@ from typing import Any, Final
 
 from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._commands.words import INTEGER_CHARS_SURE, Words, integer, positive
+from pyraft_fast._native._entry import packb
+from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._plain import pack_words
 
 ONCE: Final = "raft.once"
@@ -26,6 +28,7 @@ _SESSION_AT: Final = 1
 _NUMBER_AT: Final = 2
 _UNTIL_AT: Final = 3
 _COMMAND_AT: Final = 4
+COMMAND_AT: Final = _COMMAND_AT  # for other modules, which cannot import a C variable
 _NAME_LENGTH: Final = len(ONCE)
 _KEEPS_TYPES: Final = "\x01"
 
@@ -164,8 +167,9 @@ def add_command_hash(wrapped: list[Any]) -> None:
     command = wrapped[_COMMAND_AT:]
     command[0] = str(command[0]).lower()
     try:
-        packed = pack_words(command)
-    except (TypeError, ValueError, RecursionError):  # the log will refuse it too
+        # `packb` need not decode raw texts, but a machine's call may hold types that it refuses.
+        packed = pack_words(command) if "." in command[0] else packb(command)
+    except (CommandError, TypeError, ValueError, RecursionError):  # the log will refuse it too
         return
     wrapped[_NUMBER_AT] = f"{number}:{zlib.crc32(packed) or 1}"
 

@@ -24,6 +24,7 @@ from pathlib import Path
 from types import CellType, FunctionType, ModuleType
 from typing import Any, Final, cast
 
+from pyraft_fast._native._raw_text import TextReplies
 from pyraft_fast.errors import program_frames
 
 DEFINITIONS_MAX: Final = 500  # how many definitions we follow from one handler
@@ -64,17 +65,22 @@ def fingerprint(function: Callable[..., object]) -> int:
     return total % (2**32 - 1) + 1
 
 
+def bare(value: Any) -> Any:
+    """A built-in command's own function for the one in its table entry, or else `value` itself."""
+    return value.function if type(value) is TextReplies else value
+
+
 def unwrapped(function: object) -> list[FunctionType | type]:
     """Unwrap partials, bound methods and decorators to find the underlying functions."""
     if isinstance(function, partial):
         return unwrapped(function.func)
-    function = getattr(function, "__func__", function)
+    function = bare(getattr(function, "__func__", function))
     if isinstance(function, type):
         return [function]
     if not isinstance(function, FunctionType):
         call = vars(type(function)).get("__call__")
         return [call] if isinstance(call, FunctionType) else []
-    wrapped = [cell.cell_contents for cell in function.__closure__ or () if _is_filled(cell)]
+    wrapped = [bare(cell.cell_contents) for cell in function.__closure__ or () if _is_filled(cell)]
     return [function, *(value for value in wrapped if isinstance(value, FunctionType))]
 
 

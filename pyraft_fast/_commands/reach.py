@@ -25,6 +25,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.fingerprint import (
     DEFINITIONS_MAX,
+    bare,
     definitions,
     first_line,
     is_program,
@@ -54,6 +55,7 @@ def reach_of(function: Callable[..., object], machine: type | None = None) -> in
 
     `machine` is the class of a machine's command.
     """
+    function = bare(function)
     functions = unwrapped(function)
     if not functions or tree_of(functions[0]) is None:
         return 0

@@ -15,6 +15,7 @@ from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._commands.words import Words, integer
 from pyraft_fast._native._keyspace import PackedList, PackedSet, PackedSortedSet
+from pyraft_fast._native._raw_text import RawText
 
 _SAMPLES: Final = 4
 _ELEMENT_BYTES: Final = 8  # protocol overhead per element
@@ -24,6 +25,8 @@ def element(value: object) -> int:
     """Estimate the bytes of one string."""
     if type(value) is str:
         return len(value) if value.isascii() else 3 * len(value)
+    if type(value) is RawText:
+        return value.size
     return len(value) if isinstance(value, (str, bytes)) else 0
 
 

@@ -20,16 +20,17 @@ import textwrap
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
-from functools import cached_property, partial
+from functools import cached_property, partial, update_wrapper
 from types import FunctionType
 from typing import Any, Final, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
 
-from pyraft_fast._commands.fingerprint import parse_source
+from pyraft_fast._commands.fingerprint import bare, parse_source
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
 from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native import _keyspace
+from pyraft_fast._native._raw_text import TextReplies
 from pyraft_fast.errors import CommandError
 
 WRITE: Final = "write"  # goes through the log
@@ -48,6 +49,7 @@ _GROUP_CATEGORIES: Final = {
     "generic": "keyspace", "sorted-set": "sortedset", "transactions": "transaction",
     "tree": "keyspace", "server": "", "cluster": "",
 }  # fmt: skip
+_RAW_GROUPS: Final = ("string", "hash", "list", "stream", "scripting")  # their replies may be raw
 _DOCUMENTED: Final = re.compile(r"(`?[^\s`:]+)(| [^`:]*)`?: *(.+)")
 
 HandlerT = TypeVar("HandlerT", bound=Callable[..., Any])
@@ -125,6 +127,10 @@ class CommandSpec:
     grows: bool | Handler = True  # whether it may need more memory; see `growth`
 
     # How it runs
+    # The words that may be a `RawText`, because it only stores, compares or passes them on. An int
+    # is the position of a wrapped command. Words for a container go through `Store.edit` or
+    # `Keyspace.adapt` first.
+    values: slice | Callable[[Words], slice] | int | None = None
     prepare: Callable[[list[Any]], None] | None = None  # see `gate.Signature`
     idle: Handler | None = None  # answers calls that change nothing; see `idle`
     idle_if: Callable[[Words], bool] | None = None  # which calls may be no-ops, if not all
@@ -174,7 +180,12 @@ class CommandSpec:
     def entry(self) -> list[Any]:
         """Its entry in a handler table, where 0 sets no limit."""
         flags = "a" if self.local else "we" if self.logged else "r"
-        return [self.function, flags, self.least, max(0, self.most)]
+        return [
+            _FOR_PROGRAMS.get(self.function, self.function),
+            flags,
+            self.least,
+            max(0, self.most),
+        ]
 
     @property
     def is_built_in(self) -> bool:
@@ -276,6 +287,8 @@ SPECS: Final[dict[str, CommandSpec]] = {}  # the built-in commands of all import
 UNDESCRIBED: Final = CommandSpec()
 # The fields that decorators attach to each handler. Compiled functions take no attributes.
 _DECLARED: Final[WeakKeyDictionary[Callable[..., Any], CommandSpec]] = WeakKeyDictionary()
+# Handler tables have these in place of the functions, since programs call their entries.
+_FOR_PROGRAMS: Final[dict[Callable[..., Any], Callable[..., Any]]] = {}
 # `mark` puts the fields of a plain function into this attribute instead. They may refer to a node
 # that refers to the function, and then `_DECLARED` would keep that node alive for ever.
 _ATTRIBUTE: Final = "_pyraft_fast_declared"
@@ -348,7 +361,8 @@ def spec_for(
         "least": least,
         "most": most,
     }
-    if ours is not None and ours.function is function:
+    if ours is not None and ours.function is bare(function):
+        fields["function"] = ours.function
         is_same = (ours.kind, ours.least, ours.most or ANY) == (kind, least, most)
         return ours if is_same else replace(ours, **fields)
     if own.name:
@@ -468,6 +482,9 @@ class Commands(dict[str, CommandSpec]):
         def add(handler: HandlerT) -> HandlerT:
             spec = _parsed(syntax, summary, {"function": handler, **fields})
             self[spec.name] = SPECS[spec.name] = _DECLARED[handler] = spec
+            if spec.group in _RAW_GROUPS:
+                wrapper = update_wrapper(TextReplies(handler), handler, updated=())
+                _DECLARED[_FOR_PROGRAMS.setdefault(handler, wrapper)] = spec
             return handler
 
         return add

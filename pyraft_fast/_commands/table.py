@@ -15,6 +15,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
+from pyraft_fast._commands.fingerprint import bare
 from pyraft_fast._commands.handlers.signatures import entry_of
 from pyraft_fast._commands.spec import LOCAL, READ, SPECS, WRITE, CommandSpec, declared, spec_for
 from pyraft_fast._commands.state.agreement import unpinned
@@ -243,13 +244,13 @@ class Table:
 
     def own_specs(self) -> list[CommandSpec]:
         """The commands that are not built in. It makes no specs for the hundreds that are."""
-        names = [
-            name
-            for name in self._names()
-            if name not in SPECS or SPECS[name].function is not (self._find(name) or [None])[0]
-        ]
+        names = [name for name in self._names() if not self._is_ours(name)]
         found = map(self.resolve, sorted(names))
         return [spec for spec in found if spec is not None and not spec.is_built_in]
+
+    def _is_ours(self, name: str) -> bool:
+        entry = self._find(name) if name in SPECS else None
+        return entry is not None and bare(entry[0]) is SPECS[name].function
 
 
 def is_http(words: Words) -> bool:

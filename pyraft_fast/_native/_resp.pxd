@@ -51,6 +51,8 @@ cdef class Parser(_Inbox):
     cdef Py_ssize_t bulk_bytes_max
     cdef Py_ssize_t argc_max
     cdef Py_ssize_t command_bytes_max
+    cdef object value_filter  # a `ValueFilter`, or None
+    cdef bint has_raw  # among `words`
     cdef readonly long long refused_bytes  # length of the word that exceeded a limit, or 0
 
     cpdef list take(self, Py_ssize_t count_max=*)

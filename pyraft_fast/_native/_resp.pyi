@@ -29,6 +29,7 @@ class Parser(_Inbox):
         argc_max: int = ...,
         inline_bytes_max: int = ...,
         command_bytes_max: int = ...,
+        value_filter: object = None,
     ) -> Self: ...
     @property
     def unfinished(self) -> tuple[int, int]: ...

@@ -5,13 +5,14 @@ The parts of an item are consecutive. Long values are decoded in steps.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._native._entry import StepDecoder, unpackb
 
 STEP_BYTES: Final = 256 * 1024  # longer encoded values are decoded in steps
 STEP_ELEMENTS: Final = 4096
+NO_DEPTH: Final = -1
 
 
 class Item(NamedTuple):
@@ -26,9 +27,9 @@ class Item(NamedTuple):
     deadline_ms: int | None
 
 
-def in_steps(packed: Any) -> Generator[None, None, Any]:
+def in_steps(packed: Any, raw_depth: int = NO_DEPTH) -> Generator[None, None, Any]:
     """Decode a value, yielding after every STEP_ELEMENTS elements. Raises ProtocolError."""
-    steps = StepDecoder(packed)
+    steps = StepDecoder(packed, raw_depth)
     while steps.step(STEP_ELEMENTS):
         yield
     return steps.value
@@ -42,9 +43,10 @@ def hashable(key: Any) -> Any:
 class PartJoiner:
     """Joins parts in the order in which they appear in a snapshot's chunks."""
 
-    __slots__ = ("_code", "_deadline_ms", "_key", "_parts", "_value")
+    __slots__ = ("_code", "_deadline_ms", "_key", "_parts", "_raw_depths", "_value")
 
-    def __init__(self) -> None:
+    def __init__(self, raw_depths: Mapping[int, int] | None = None) -> None:
+        self._raw_depths = raw_depths or {}  # by type code; see `unpackb`
         self._key: Any = None
         self._code: Any = None
         self._deadline_ms: Any = None
@@ -74,7 +76,8 @@ class PartJoiner:
                 key, code, packed, deadline_ms = item
                 if len(packed) <= STEP_BYTES:
                     key = hashable(key) if type(key) is list else key
-                    yield Item(key, code, unpackb(packed), deadline_ms)
+                    value = unpackb(packed, self._raw_depths.get(code, NO_DEPTH))
+                    yield Item(key, code, value, deadline_ms)
                     continue
                 whole = hashable(key), code, packed, deadline_ms
             else:
@@ -82,7 +85,7 @@ class PartJoiner:
             if whole is None:
                 yield None
             else:
-                yield from _long(*whole)
+                yield from self._long(*whole)
                 whole = None  # free it early: it may be large
 
     def add(self, item: Any) -> tuple[Any, Any, Any, Any] | None:
@@ -121,7 +124,6 @@ class PartJoiner:
     def _last(self) -> str:
         return f"part {self._parts - 1} of key {self._key!r:.200}, type code {self._code!r}"
 
-
-def _long(key: Any, code: int, packed: Any, deadline_ms: Any) -> Iterator[Item | None]:
-    value = yield from in_steps(packed)
-    yield Item(key, code, value, deadline_ms)
+    def _long(self, key: Any, code: int, packed: Any, deadline_ms: Any) -> Iterator[Item | None]:
+        value = yield from in_steps(packed, self._raw_depths.get(code, NO_DEPTH))
+        yield Item(key, code, value, deadline_ms)

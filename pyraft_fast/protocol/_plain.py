@@ -12,6 +12,7 @@ import msgpack  # type: ignore[import-untyped, unused-ignore]
 
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._native._msgpack import new_writer, split
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.protocol.replies import Boolean
 
 TUPLE, LONG_INT, BOOLEAN, ENCODED, TRACED = range(5)  # msgpack extensions
@@ -124,6 +125,8 @@ def _to_extension(value: Any) -> Any:
         return _extension((LONG_INT, hex(value).encode()))
     if isinstance(value, str):
         return str.__str__(value)  # `str` would give the name of an enum's member
+    if type(value) is RawText:
+        return str(value)
     for kind in (int, float, bytes, list, dict):
         if isinstance(value, kind):
             return kind(value)

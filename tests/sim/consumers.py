@@ -55,7 +55,7 @@ class Consumers(Kind):
     async def _add(self) -> None:
         client, world = Client(self.lines), self.simulation.world
         while await self.think(0.06):
-            text, begun = self.next_name(), world.now
+            text, begun = self.next_value(), world.now
             answer = self.texts[text] = await client.ask("xadd", self.stream, "*", "text", text)
             if type(answer) is str:
                 self.steps.append(Step(begun, world.now, "add", [id_of(answer)]))

@@ -23,6 +23,8 @@ SETTLE_SECONDS: Final = 0.2  # for a node to put back what it popped for a clien
 END_SECONDS: Final = 10.0  # for all clients to finish on a healthy cluster
 KINDS_MAX: Final = 5  # that slow each other down
 PAUSE_SECONDS: Final = 0.05  # how long a client pauses after a refusal
+LONG_EVERY: Final = 4  # values
+LONG_SUFFIX: Final = "\udcff\N{PARTY POPPER}" * 52  # long enough to stay raw in a node
 
 
 class Client:
@@ -115,6 +117,11 @@ class Kind:
         """Return a unique name."""
         self.count += 1
         return f"{self.prefix}{self.count}"
+
+    def next_value(self) -> str:
+        """Return a unique value. Some are long and binary."""
+        name = self.next_name()
+        return name if self.count % LONG_EVERY else name + LONG_SUFFIX
 
     async def think(self, seconds: float) -> bool:
         """Pause for about `seconds` per kind in the run. Return whether to continue."""

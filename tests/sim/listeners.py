@@ -78,7 +78,7 @@ class Listeners(Kind):
         client, world = Client(self.lines), self.simulation.world
         while await self.think(0.04):
             self._encourage_skipping(await client.dial())
-            message = Published(self.next_name(), world.now)
+            message = Published(self.next_value(), world.now)
             self.published.append(message)
             message.answer = await client.ask("publish", self.channel, message.text)
             message.ended = world.now

@@ -77,7 +77,7 @@ class Queues(Kind):
     async def _push(self) -> None:
         client, rng = Client(self.lines), self.random
         while await self.think(0.04):
-            new = [self.next_name() for _ in range(rng.choice((1, 1, 1, 2, 3)))]
+            new = [self.next_value() for _ in range(rng.choice((1, 1, 1, 2, 3)))]
             if rng.random() < 0.3:
                 scores = [word for element in new for word in (rng.randint(1, 9), element)]
                 answer = await client.send("zadd", self.scored, *scores)

@@ -231,6 +231,7 @@ class World:
             noted={},
             version=0,
             find_logged=self.find_logged,
+            value_filter=None,
             stopwatch=Stopwatch(),
             unknown=CommandStats(),
             executor=Executor(),

@@ -9,6 +9,7 @@ from pyraft_fast._commands.acl.redis_only import is_foreign
 from pyraft_fast._commands.acl.run_as import AS, AS_READER
 from pyraft_fast._commands.envelope import inner_command, is_wrapped, replace_inner
 from pyraft_fast._config.syntax import Directive
+from pyraft_fast._native._raw_text import decode_raw
 
 
 def read_renames(lines: Sequence[Directive], catalogue: Catalogue) -> dict[str, str]:
@@ -43,5 +44,6 @@ def translate(meanings: dict[str, str], commands: list[list[str]]) -> None:
 def _translate_name(meanings: dict[str, str], words: list[str]) -> None:
     name = words[0].lower()
     if name in meanings:
+        words[:] = decode_raw(words)  # they were filtered for another command
         # No command has a NUL, and the error for an unknown one ends the name there.
         words[0] = meanings[name] or f"{words[0]}\0"

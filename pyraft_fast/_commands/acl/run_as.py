@@ -109,6 +109,7 @@ def run_as(context: Context, words: Words, wrapper: str, user: User | None) -> o
     access="RW",
     acl=ADMIN,
     runs_script=True,
+    values=WRAPPED_AT,
 )
 def do_as(context: Context, words: Words) -> object:
     return run_as(context, words, AS, _user_of(context, str(words[1])))

@@ -22,6 +22,7 @@ from pyraft_fast._config.settings import NO_EVICTION
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._memory import release
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
 
 COMMANDS: Final = Commands("server")
@@ -90,7 +91,7 @@ def _usage(node: AdminHost, words: Words) -> int | None:
 def _bytes_of(value: Any, samples: int) -> int:
     """Estimate the memory of a value from its first `samples` elements."""
     own = sys.getsizeof(value)
-    if isinstance(value, (str, bytes, int, float, Packed)):
+    if isinstance(value, (str, bytes, int, float, Packed, RawText)):
         return own
     size = len(value) if hasattr(value, "__len__") else 0
     if not size:

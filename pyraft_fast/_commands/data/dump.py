@@ -87,10 +87,11 @@ def frozen(value: Value) -> tuple[int, Any]:
     """The inverse of `value_of`."""
     kind, plain = value
     if not isinstance(plain, ExpiringFields):
-        return CODES[kind], plain
+        return CODES[kind], codes.with_raw_texts(CODES[kind], plain)
     deadlines = {field: -end_ms for field, end_ms in plain.ends_ms.items()}
     triples = ((field, text, deadlines.get(field)) for field, text in plain.items())
-    return codes.EXPIRING_HASH, [part for triple in triples for part in triple]
+    flat = [part for triple in triples for part in triple]
+    return codes.EXPIRING_HASH, codes.with_raw_texts(codes.EXPIRING_HASH, flat)
 
 
 def rdb_entries(

@@ -66,6 +66,7 @@ def _parse(
     store: Database, words: Words, at: int, choices: _Choices, width: int = 1
 ) -> _FieldRequest:
     """Read options and FIELDS, in any order. Each field takes `width` words."""
+    store.data.adapt(words[1], words)
     options: set[str] = set()
     deadline, listed = None, words[:0]
     while at < len(words):
@@ -319,8 +320,16 @@ def do_hpexpiretime(context: Context, words: Words) -> list[int]:
 # Values and lifetimes together
 
 
+def _set_values(words: Words) -> slice:
+    """The values of HSETEX. Options may follow them, but no valid option is long."""
+    for at in range(2, len(words)):
+        if option(words[at]) == "FIELDS":
+            return slice(at + 3, None, 2)
+    return slice(0)
+
+
 def _estimate(context: Context, words: Words) -> int:
-    value = context.store.data.get(words[1])
+    value = context.store.data.live(words[1])
     return sum(element(value.get(word)) for word in words[4:]) if isinstance(value, dict) else 0
 
 
@@ -378,6 +387,7 @@ def do_hgetex(context: Context, words: Words) -> list[object]:
     fast=True,
     argument_steps=50,
     events=events.Rule(_on_setex),
+    values=_set_values,
 )
 def do_hsetex(context: Context, words: Words) -> int:
     store, key = context.store, words[1]

@@ -34,6 +34,7 @@ from pyraft_fast._commands.words import (
     syntax_error,
 )
 from pyraft_fast._native._keyspace import PackedHash, StringView
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("hash")
@@ -96,6 +97,7 @@ def _made(store: Store, words: Words) -> Hash:
     fast=True,
     repeatable=True,
     events=events.always("hset"),
+    values=slice(3, None, 2),
 )
 def do_hset(context: Context, words: Words) -> int:
     size = len(words)
@@ -126,6 +128,7 @@ def do_hset(context: Context, words: Words) -> int:
     fast=True,
     repeatable=True,
     events=events.always("hset"),
+    values=slice(3, None, 2),
 )
 def do_hmset(context: Context, words: Words) -> bool:
     do_hset(context, words)
@@ -145,6 +148,7 @@ def _has_field(context: Context, words: Words) -> object:
     key_flags="RW insert",
     repeatable=True,
     events=events.if_counted("hset"),
+    values=slice(3, 4),
 )
 def do_hsetnx(context: Context, words: Words) -> int:
     value = _made(context.store, words)
@@ -208,6 +212,8 @@ def do_hexists(context: Context, words: Words) -> int:
 )
 def do_hstrlen(context: Context, words: Words) -> int:
     value = _visible(context.store, words).get(words[2])
+    if type(value) is RawText:
+        return value.size
     return 0 if value is None else StringView(shown(value)).size
 
 

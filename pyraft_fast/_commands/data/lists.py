@@ -30,6 +30,7 @@ from pyraft_fast._commands.words import (
 )
 from pyraft_fast._native._elements import places_of
 from pyraft_fast._native._keyspace import PackedList
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
@@ -84,6 +85,7 @@ def _last(value: Any) -> Any:
     key_flags="RW insert",
     repeatable=True,
     events=events.always("lpush"),
+    values=slice(2, None),
 )
 def do_lpush(context: Context, words: Words) -> int:
     store = context.store
@@ -107,6 +109,7 @@ def do_lpush(context: Context, words: Words) -> int:
     key_flags="RW insert",
     repeatable=True,
     events=events.always("rpush"),
+    values=slice(2, None),
 )
 def do_rpush(context: Context, words: Words) -> int:
     store = context.store
@@ -132,6 +135,7 @@ def do_rpush(context: Context, words: Words) -> int:
     key_flags="RW insert",
     repeatable=True,
     events=events.if_counted("lpush"),
+    values=slice(2, None),
 )
 def do_lpushx(context: Context, words: Words) -> int:
     return 0 if _editable(context.store, words[1]) is None else do_lpush(context, words)
@@ -145,6 +149,7 @@ def do_lpushx(context: Context, words: Words) -> int:
     key_flags="RW insert",
     repeatable=True,
     events=events.if_counted("rpush"),
+    values=slice(2, None),
 )
 def do_rpushx(context: Context, words: Words) -> int:
     return 0 if _editable(context.store, words[1]) is None else do_rpush(context, words)
@@ -268,6 +273,7 @@ def do_llen(context: Context, words: Words) -> int:
     complexity=LINEAR,
     repeatable=True,
     events=events.always("lset"),
+    values=slice(3, 4),
 )
 def do_lset(context: Context, words: Words) -> bool:
     value = _list(context.store.edit(words[1], words))
@@ -297,8 +303,10 @@ def _places(value: Any, wanted: Any, most: int, scan_max: int, backwards: bool) 
     price=costs.search,
     repeatable=True,
     events=events.if_counted("lrem"),
+    values=slice(3, 4),
 )
 def do_lrem(context: Context, words: Words) -> int:
+    context.store.data.adapt(words[1], words)  # two texts of the same form compare faster
     store, key, element = context.store, words[1], words[3]
     count = store.behaviour.removal_count(words[2])
     value = _list(store.find_for_write(key))
@@ -367,11 +375,13 @@ def do_ltrim(context: Context, words: Words) -> bool:
     price=costs.search,
     repeatable=True,
     events=events.if_counted("linsert"),
+    values=slice(3, 5),
 )
 def do_linsert(context: Context, words: Words) -> int:
     where = option(words[2])
     if where not in ("BEFORE", "AFTER"):
         raise syntax_error()
+    context.store.data.adapt(words[1], words)
     value = _list(context.store.find_for_write(words[1]))
     if value is None:
         return 0
@@ -413,12 +423,15 @@ def do_rpoplpush(context: Context, words: Words) -> object:
 
 
 def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool) -> object:
+    takes_raw = store.data.takes_raw(target)
     giver = _quick(store, source, store.find_for_write(source))  # no views: the keys may be equal
     if not giver:
         return None
     taker = _quick(store, target, store.find_for_write(target))
     store.touch(source)  # rotating a list may leave it equal
     element = giver.popleft() if from_left else _last(giver)
+    if not takes_raw and type(element) is RawText:
+        element = str(element)
     if taker is None:
         taker = store.data[target] = RedisList()
     if to_left:
@@ -436,9 +449,11 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
     "Finds an element.",
     complexity=LINEAR,
     price=costs.search,
+    values=slice(2, 3),
 )
 def do_lpos(context: Context, words: Words) -> int | list[int] | None:
     rank, count, most = _lpos_options(words)
+    context.store.data.adapt(words[1], words)
     value = _list(context.store.find(words[1]))
     if value is None:
         return None if count is None else []

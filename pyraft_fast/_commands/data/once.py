@@ -37,6 +37,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import (
+    COMMAND_AT,
     ONCE,
     NumberedWrite,
     add_command_hash,
@@ -373,6 +374,7 @@ def not_wrappable(name: str) -> RaftException:
     fast=True,
     acl="connection",
     complexity=INDIRECT,
+    values=COMMAND_AT,
 )
 def do_once(context: Context, words: Words) -> object:
     """`until` is in milliseconds on RAFT.CLOCK. The answer is encoded in RESP3."""

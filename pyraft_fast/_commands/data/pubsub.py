@@ -16,6 +16,7 @@ from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Reply, Words, arity_error, cited, option, subcommand_error
 from pyraft_fast._limits import FORWARD_BYTES_MAX
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 
@@ -39,8 +40,13 @@ HELP: Final = [
 ]
 
 
+def _message(words: Words) -> str | RawText:
+    word = words[2]
+    return word if type(word) is RawText else str(word)
+
+
 def _too_long_for_groups(words: Words) -> str:
-    if len(str(words[1])) + len(str(words[2])) <= FORWARD_BYTES_MAX // 2:
+    if len(str(words[1])) + len(_message(words)) <= FORWARD_BYTES_MAX // 2:
         return ""
     return f"a message to all groups has at most {FORWARD_BYTES_MAX // 2:,} bytes"
 
@@ -63,13 +69,14 @@ def _run_here_if_alone(context: Context, words: Words) -> object:
     channels=slice(1, 2),
     group_refusal=_too_long_for_groups,
     idle=_run_here_if_alone,
+    values=slice(2, 3),
 )
 def do_publish(context: Context, words: Words) -> int:
     """Return the number of subscribers on this node that received the message."""
     channels: Channels = context.store.channels
-    channel, text = str(words[1]), str(words[2])
+    channel, text = str(words[1]), _message(words)
     if channels.forward is not None:
-        channels.forward(channel, text)
+        channels.forward(channel, str(text))
     return channels.publish(channel, text)
 
 
@@ -82,9 +89,10 @@ def do_publish(context: Context, words: Words) -> int:
     fast=True,
     channels=slice(1, 2),
     idle=_run_here_if_alone,
+    values=slice(2, 3),
 )
 def do_spublish(context: Context, words: Words) -> int:
-    count: int = context.store.channels.publish_sharded(str(words[1]), str(words[2]))
+    count: int = context.store.channels.publish_sharded(str(words[1]), _message(words))
     return count
 
 

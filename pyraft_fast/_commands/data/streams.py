@@ -23,6 +23,7 @@ from pyraft_fast._commands.types.streams import (
     Entry,
 )
 from pyraft_fast._commands.words import Words, arity_error, integer, option, syntax_error
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._rdb.streams import BLOCK_ENTRIES
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
@@ -164,9 +165,11 @@ def _next_id(value: Stream, wanted: int, is_open: bool, now_ms: int) -> int:
     fast=True,
     repeatable=True,
     events=events.added_entry,
+    values=slice(4, None),
 )
 def do_xadd(context: Context, words: Words) -> str | None:
     options = _PLAIN if words[2] == "*" else _options(words, True)
+    context.store.data.adapt(words[1], words)
     fields = list(words[options.end + 1 :])
     if not fields or len(fields) % 2:
         raise arity_error("xadd")
@@ -180,7 +183,7 @@ def do_xadd(context: Context, words: Words) -> str | None:
     value = Stream() if known is None else known  # not `or`: an empty stream is falsy
     entry_id = _next_id(value, options.wanted, options.is_open, store.wall_ms)
     for place, word in enumerate(fields):
-        if type(word) is not str:  # in-process calls can pass other types
+        if type(word) is not str and type(word) is not RawText:  # from an in-process call
             fields[place] = str(word)
     value.add(entry_id, fields)
     if options.trim is not None:

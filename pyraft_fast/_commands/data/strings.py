@@ -32,7 +32,8 @@ from pyraft_fast._commands.words import (
     text,
 )
 from pyraft_fast._limits import BULK_BYTES_MAX
-from pyraft_fast._native._keyspace import StringView, enum_value
+from pyraft_fast._native._keyspace import StringView, enum_value, raw_string
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("string")
@@ -55,14 +56,14 @@ def shown(value: Any) -> str:
     scalar = enum_value(value)
     if scalar is not None:
         return str(scalar)
-    if isinstance(value, str):
+    if isinstance(value, (str, RawText)):
         return str(value)
     raise WrongType
 
 
 def is_string(value: object) -> bool:
     """Whether the value counts as a string."""
-    return isinstance(value, (str, int, float, bytes))
+    return isinstance(value, (str, int, float, bytes, RawText))
 
 
 def _old(store: Store, key: Key) -> str | None:
@@ -71,6 +72,19 @@ def _old(store: Store, key: Key) -> str | None:
     if value is None or type(value) is str:
         return value
     return shown(value)
+
+
+def _old_reply(store: Store, key: Key) -> object:
+    """Like `_old`, for a command that only returns the string."""
+    return _raw_at(store, key) or _old(store, key)
+
+
+def _raw_at(store: Store, key: Key) -> object:
+    """The live string at a key if it can be returned as a raw text, otherwise None."""
+    stored = store.get_raw(key)
+    if type(stored) is str or stored is None or not store.check_ttl(key):
+        return None
+    return raw_string(stored)
 
 
 def find_string(store: Store, key: Key) -> StringView:
@@ -101,7 +115,7 @@ def overwrite(store: Store, key: Key, offset: int, patch: bytes, as_text: bool) 
 
 
 @COMMANDS.read("GET key", "1.0.0", "Returns a string.", fast=True)
-def do_get(context: Context, words: Words) -> str | None:
+def do_get(context: Context, words: Words) -> object:
     key = words[1]
     store = context.store
     if key in store.deadlines and not store.check_ttl(key):
@@ -109,6 +123,9 @@ def do_get(context: Context, words: Words) -> str | None:
     value = store.get_raw(key)
     if type(value) is str or value is None:
         return value
+    raw_text: object = raw_string(value)
+    if raw_text is not None:
+        return raw_text
     value = store.find(key)
     return None if value is None else shown(value)
 
@@ -185,8 +202,9 @@ def _on_set(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     key_flags="OW update",
     access_for=_set_access,
     events=events.Rule(_on_set),
+    values=slice(2, 3),
 )
-def do_set(context: Context, words: Words) -> str | bool | None:
+def do_set(context: Context, words: Words) -> object:
     key = words[1]
     store = context.store
     if len(words) == 3:
@@ -200,14 +218,14 @@ def do_set(context: Context, words: Words) -> str | bool | None:
     return True
 
 
-def _set_with_options(store: Store, key: Key, words: Words) -> str | bool | None:
+def _set_with_options(store: Store, key: Key, words: Words) -> object:
     options, unit, when = _read_options(words, 3, "set")
     compares = "IFEQ" in options or "IFNE" in options
     if compares and not store.behaviour.knows_option(store, "IFEQ"):
         raise syntax_error()
     deadline = deadline_of(store, when, unit, "set") if unit else None
     exists = store.has_for_write(key)
-    reply: str | bool | None = _old(store, key) if "GET" in options else True
+    reply: object = _old_reply(store, key) if "GET" in options else True
     is_refused = ("NX" if exists else "XX") in options
     if compares:
         at = _compared_at(words)
@@ -285,6 +303,7 @@ _ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
     "Sets a string with a time to live.",
     key_flags="OW update",
     events=events.set_expiring,
+    values=slice(3, 4),
 )
 def do_setex(context: Context, words: Words) -> bool:
     return _set_until(context.store, words, "EX", "setex")
@@ -296,6 +315,7 @@ def do_setex(context: Context, words: Words) -> bool:
     "Sets a string with a time to live.",
     key_flags="OW update",
     events=events.set_expiring,
+    values=slice(3, 4),
 )
 def do_psetex(context: Context, words: Words) -> bool:
     return _set_until(context.store, words, "PX", "psetex")
@@ -316,6 +336,7 @@ def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
     fast=True,
     key_flags="OW insert",
     events=events.if_counted("set"),
+    values=slice(2, 3),
 )
 def do_setnx(context: Context, words: Words) -> int:
     store = context.store
@@ -333,10 +354,11 @@ def do_setnx(context: Context, words: Words) -> int:
     access="RW",
     fast=True,
     events=events.always("set"),
+    values=slice(2, 3),
 )
-def do_getset(context: Context, words: Words) -> str | None:
+def do_getset(context: Context, words: Words) -> object:
     store = context.store
-    old = _old(store, words[1])
+    old = _old_reply(store, words[1])
     store.put(words[1], words[2])
     return old
 
@@ -353,9 +375,9 @@ def do_getset(context: Context, words: Words) -> str | None:
     key_flags="RW delete",
     events=events.deleted,
 )
-def do_getdel(context: Context, words: Words) -> str | None:
+def do_getdel(context: Context, words: Words) -> object:
     store = context.store
-    old = _old(store, words[1])
+    old = _old_reply(store, words[1])
     if old is not None:
         store.delete(words[1])
     return old
@@ -371,11 +393,11 @@ def do_getdel(context: Context, words: Words) -> str | None:
     fast=True,
     events=events.getex,
 )
-def do_getex(context: Context, words: Words) -> str | None:
+def do_getex(context: Context, words: Words) -> object:
     store = context.store
     key = words[1]
     options, unit, when = _read_options(words, 2, "getex")
-    old = _old(store, key)
+    old = _old_reply(store, key)
     if old is None:
         return None
     deadline = deadline_of(store, when, unit, "getex") if unit else None
@@ -389,12 +411,16 @@ def do_getex(context: Context, words: Words) -> str | None:
 
 
 @COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.", fast=True)
-def do_mget(context: Context, words: Words) -> list[str | None]:
-    find = context.store.find
-    values = []
+def do_mget(context: Context, words: Words) -> list[object]:
+    store = context.store
+    values: list[object] = []
     for key in words[1:]:
-        value = find(key)
-        values.append(shown(value) if is_string(value) else None)
+        value = store.get_raw(key)
+        if type(value) is not str or key in store.deadlines:
+            value = _raw_at(store, key) or store.find(key)
+        if type(value) is not str and type(value) is not RawText:
+            value = shown(value) if is_string(value) else None
+        values.append(value)
     return values
 
 
@@ -405,6 +431,7 @@ def do_mget(context: Context, words: Words) -> list[str | None]:
     keys=PAIRS,
     key_flags="OW update",
     events=events.set_several,
+    values=slice(2, None, 2),
 )
 def do_mset(context: Context, words: Words) -> bool:
     if len(words) % 2 == 0:
@@ -429,6 +456,7 @@ def do_mset(context: Context, words: Words) -> bool:
     keys=PAIRS,
     key_flags="OW insert",
     events=events.set_several,
+    values=slice(2, None, 2),
 )
 def do_msetnx(context: Context, words: Words) -> int:
     if len(words) % 2 == 0:
@@ -459,6 +487,7 @@ def _on_msetex(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     keys=Keys(count_at=1, count_step=2),
     key_flags="OW update",
     events=events.Rule(_on_msetex),
+    values=slice(3, None, 2),
 )
 def do_msetex(context: Context, words: Words) -> int:
     store = context.store

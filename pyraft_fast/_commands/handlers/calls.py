@@ -16,6 +16,7 @@ from pyraft_fast._commands.lua.interface import ScriptRow, ScriptRun
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import text
 from pyraft_fast._limits import NESTING_MAX, REPLY_BYTES_MAX
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.errors import CommandError, RaftException
 
@@ -39,6 +40,8 @@ def plain_reply(reply: object, depth: int = 0) -> object:
         if depth > NESTING_MAX:
             raise CommandError(f"reply is nested deeper than {NESTING_MAX}")
         return [plain_reply(part, depth + 1) for part in reply]
+    if kind is RawText:
+        return str(reply)
     if isinstance(reply, bytes):
         return text(reply)
     if isinstance(reply, RaftException):

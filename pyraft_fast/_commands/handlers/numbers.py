@@ -12,6 +12,7 @@ from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.state.handler_warnings import NUMERIC_NAME
 from pyraft_fast._commands.syntax import pieces
 from pyraft_fast._commands.words import Words
+from pyraft_fast._native._raw_text import decode_raw
 
 NAMES: Final = ("field", "member")
 
@@ -38,6 +39,7 @@ class NumberCheck:
 
     def __init__(self, spec: CommandSpec) -> None:
         self.function: Any = spec.function
+        self.entry_function: Any = spec.entry[0]
         self._name = spec.name
         self._slices = _name_slices(spec)
 
@@ -57,7 +59,8 @@ class NumberCheck:
     def run(self, node: Any, words: Words) -> object:
         """The command's function, with the check in front."""
         self.check(node, words)
-        return self.function(node, words)
+        reply = self.function(node, words)
+        return reply if isinstance(reply, (int, str)) else decode_raw(reply)
 
 
 _CHECKS: Final[dict[str, NumberCheck]] = {}
@@ -74,4 +77,4 @@ def check_of(name: str) -> NumberCheck | None:
 def checked(name: str, function: Any) -> Any:
     """Add the check to a function, if it is that of the built-in command with this name."""
     check = check_of(name) or check_of(name.lower())
-    return check.run if check is not None and check.function is function else function
+    return check.run if check is not None and check.entry_function is function else function

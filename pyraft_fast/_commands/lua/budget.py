@@ -108,7 +108,7 @@ class Budget:
         elif self._current.keys.get(words[1]):
             self._current.keys[words[2]] = True
 
-    def note_write(self, words: list[str]) -> None:
+    def note_write(self, words: list[Any]) -> None:
         """Note the bytes that a write may have added, which the weighing has to leave out."""
         for place in range(2, len(words)):
             self._added_bytes += len(words[place])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.data.costs import size_of
@@ -13,6 +13,7 @@ from pyraft_fast._commands.state.script_limits import base_steps, extra_steps_at
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import REPLY_BYTES_MAX, SCRIPT_GROWN_MEMORY_BYTES_MAX
+from pyraft_fast._native._raw_text import RawText, ValueFilter
 from pyraft_fast._native._resp import encode_within
 from pyraft_fast.errors import RaftException
 
@@ -20,6 +21,14 @@ GRANT_STEPS_MIN: Final = 50_000  # smaller amounts add up first, which spares sh
 TOO_LONG: Final = b"-ERR a reply has at most"
 NEAR_PLACES: Final = 100  # from an end of a list
 NEAR_STEPS: Final = 300  # to remove an element there
+
+
+def _values_of(name: str) -> object:
+    row = ROWS.get(name.lower())
+    return None if row is None else row.spec.values
+
+
+_VALUE_FILTER: Final = ValueFilter(_values_of)
 
 
 class BudgetedRun(ScriptRun):
@@ -38,7 +47,12 @@ class BudgetedRun(ScriptRun):
         self._is_write = False  # the current command
         self._budget = Budget(self._store, self.steps_max)
         for place in range(3, len(words)):
-            self._budget.add(1, len(str(words[place])))
+            word = words[place]
+            self._budget.add(1, len(word if type(word) is RawText else str(word)))
+
+    def filter_values(self, words: list[Any]) -> None:
+        """See `ReplyJournal`."""
+        _VALUE_FILTER.apply(words)
 
     def call(self, words: list[str]) -> object:
         """See `ScriptRun`."""
@@ -71,7 +85,7 @@ class BudgetedRun(ScriptRun):
             for key in row.keys_in(words):
                 self._budget.visit(key, row.may_create)
 
-    def _removes_near_end(self, words: list[str]) -> bool:
+    def _removes_near_end(self, words: list[Any]) -> bool:
         """Whether an LREM is over after a few elements of a long list.
 
         Its usual price grows with the list, so no budget would let a script empty one that way.
@@ -90,6 +104,9 @@ class BudgetedRun(ScriptRun):
         if isinstance(reply, str):
             self._note_reply(reply, len(reply))
             return as_parsed(reply, protocol, self._items_max)
+        if type(reply) is RawText:
+            self._note_reply(reply, len(reply))
+            return reply
         bytes_max = self._reply_bytes_max
         encoded = encode_within(reply, protocol, bytes_max)
         is_too_long = encoded.startswith(TOO_LONG)

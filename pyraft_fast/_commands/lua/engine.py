@@ -28,6 +28,7 @@ from pyraft_fast._limits import (
 )
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._lua import NATIVE, LuaState, shortest_text, standard_library
+from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 
 LOG_LINES_MAX: Final = 10  # for each run of a script
@@ -235,6 +236,10 @@ class ReplyJournal:
     def call(self, words: list[str]) -> object:
         """Run a command and return its handler's result. Raises RaftException."""
         raise NotImplementedError
+
+    def filter_values(self, words: list[Any]) -> None:
+        """Decode the raw words that `call` cannot take, in place."""
+        words[:] = decode_raw(words)
 
     def may_call(self, words: list[str]) -> bool:
         """Whether the script's user may run a command. Raises ValueError for an unknown one."""

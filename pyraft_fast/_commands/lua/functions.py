@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.lua.scripts import run
+from pyraft_fast._commands.lua.scripts import arguments_of, run
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.libraries import Function, Libraries, Library
 from pyraft_fast._commands.state.store import Context
@@ -245,6 +245,7 @@ def _call(context: Context, words: Words, user: User | None, only_reads: bool) -
     grows=growth.of_function,
     access="RW",
     runs_script=True,
+    values=arguments_of,
 )
 def do_fcall(context: Context, words: Words, user: User | None = None) -> object:
     return _call(context, words, user, only_reads=False)
@@ -255,6 +256,7 @@ def do_fcall(context: Context, words: Words, user: User | None = None) -> object
     "7.0.0",
     "Runs a function that only reads.",
     runs_script=True,
+    values=arguments_of,
 )
 def do_fcall_ro(context: Context, words: Words, user: User | None = None) -> object:
     return _call(context, words, user, only_reads=True)

@@ -24,6 +24,7 @@ from pyraft_fast._commands.words import (
     syntax_error,
 )
 from pyraft_fast._native._elements import HashOrder
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError
 
 ELEMENT_STEPS: Final = 10  # to copy one name and put it in order
@@ -93,6 +94,8 @@ def _elements_bytes(value: Any) -> int:
 
 
 def _text_bytes(value: object) -> int:
+    if type(value) is RawText:
+        return OVERHEAD_BYTES + value.size
     return OVERHEAD_BYTES + (len(raw(value)) if isinstance(value, str) else 0)
 
 

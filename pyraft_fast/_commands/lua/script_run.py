@@ -126,7 +126,9 @@ class ScriptRun(ReplyJournal):
         return reply
 
     def _run(self, row: ScriptRow, words: list[str]) -> object:
-        if row.is_outcome:
+        if row.is_outcome and self.level >= rules.DIGESTED_BYTES:
+            self._store.outcome.add_words(words)
+        elif row.is_outcome:
             self._store.outcome.add(words)
         if row.selects:
             self._context = select(self._context, words[1])

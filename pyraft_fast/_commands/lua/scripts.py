@@ -27,6 +27,7 @@ from pyraft_fast._commands.words import (
     arity_error,
     integer,
     option,
+    positive,
     subcommand_error,
 )
 from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
@@ -60,6 +61,14 @@ HELP: Final = [
     "HELP",
     "    Print this help.",
 ]
+
+
+def arguments_of(words: Words) -> slice:
+    """The words that become ARGV, or none if the command is malformed."""
+    try:
+        return slice(3 + positive(words[2]), None)
+    except (CommandError, IndexError):
+        return slice(0)
 
 
 def _engine(level: int) -> LuaEngine:
@@ -201,6 +210,7 @@ def _load(store: Store, sha: str, script: str) -> None:
     grows=growth.of_script,
     access="RW",
     runs_script=True,
+    values=arguments_of,
 )
 def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
@@ -215,6 +225,7 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     "7.0.0",
     "Runs a script that only reads.",
     runs_script=True,
+    values=arguments_of,
 )
 def do_eval_ro(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
@@ -240,6 +251,7 @@ def _found(context: Context, words: Words) -> tuple[str, str]:
     grows=growth.of_loaded,
     access="RW",
     runs_script=True,
+    values=arguments_of,
 )
 def do_evalsha(context: Context, words: Words, user: User | None = None) -> object:
     sha, script = _found(context, words)
@@ -251,6 +263,7 @@ def do_evalsha(context: Context, words: Words, user: User | None = None) -> obje
     "7.0.0",
     "Runs a loaded script that only reads.",
     runs_script=True,
+    values=arguments_of,
 )
 def do_evalsha_ro(context: Context, words: Words, user: User | None = None) -> object:
     sha, script = _found(context, words)

@@ -15,6 +15,7 @@ from pyraft_fast._native._keyspace import (
     PackedView,
     StringView,
 )
+from pyraft_fast._native._raw_text import RawText
 
 DEPTH_MAX: Final = 5  # enough for the reply of XREADGROUP
 _SEQUENCES: Final[tuple[type, ...]] = (list, tuple, deque, SortedSet, RedisSet, SetReply)
@@ -35,6 +36,8 @@ def weigh(value: Any, depth: int = 0) -> int:
         return len(value) if value.isascii() else StringView(str(value)).size
     if isinstance(value, bytes):
         return len(value)
+    if type(value) is RawText:
+        return value.size
     if isinstance(value, (int, float)):
         return 0
     size_bytes = 0

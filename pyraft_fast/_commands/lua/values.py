@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.protocol.replies import Status
 
@@ -19,6 +20,8 @@ def as_parsed(value: object, protocol: int, items_max: int) -> object:
         return OK
     if kind is Status:
         return value
+    if kind is RawText:
+        return str(value)
     return parse(encode(value, protocol), items_max)
 
 

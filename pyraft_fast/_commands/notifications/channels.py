@@ -94,7 +94,7 @@ class Channels:
         self.is_current = False  # this node has caught up with the others since it started
         self.is_only_member = False  # of its cluster, as of the entry that was applied last
         # Messages that local clients published while a SUBSCRIBE awaited its confirmation
-        self.held: Final[dict[Any, list[tuple[str, str, bool]]]] = {}
+        self.held: Final[dict[Any, list[tuple[str, object, bool]]]] = {}
         self.broadcaster: Broadcaster = DirectBroadcaster()
         self.forward: Callable[[str, str], None] | None = None  # passes a PUBLISH to other groups
         self.census: Any = None  # `Census`, where the node runs in a cluster
@@ -147,7 +147,7 @@ class Channels:
         if had_subscribers != self.has_event_subscribers:
             self.on_events()
 
-    def publish(self, channel: str, text: str) -> int:
+    def publish(self, channel: str, text: object) -> int:
         """Deliver a message, and return the number of matching subscriptions."""
         if self.held:
             self._hold(channel, text, False)
@@ -164,7 +164,7 @@ class Channels:
                 count += len(listeners)
         return count
 
-    def publish_sharded(self, channel: str, text: str) -> int:
+    def publish_sharded(self, channel: str, text: object) -> int:
         """Like `publish`, for sharded channels, which have no patterns."""
         if self.held:
             self._hold(channel, text, True)
@@ -174,7 +174,7 @@ class Channels:
         self.broadcaster.broadcast(listeners, PubSubMessage("smessage", channel, text))
         return len(listeners)
 
-    def _hold(self, channel: str, text: str, is_sharded: bool) -> None:
+    def _hold(self, channel: str, text: object, is_sharded: bool) -> None:
         if self.broadcaster.is_own():
             for messages in self.held.values():
                 if len(messages) <= HELD_MESSAGES_MAX:

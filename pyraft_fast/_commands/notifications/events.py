@@ -22,6 +22,7 @@ from pyraft_fast._commands.types import RedisSet, SortedSet, Stream
 from pyraft_fast._commands.words import Handler, Words, raw
 from pyraft_fast._config.settings import EVENTS
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.protocol.replies import NIL_ARRAY
 
 logger = get_logger(__name__)
@@ -52,7 +53,7 @@ class KeyDiff:
         self.was = {  # any word may be a key
             word: data.get_unpacked(word)
             for word in words[1:]
-            if word in data and _is_live(store, word)
+            if type(word) is not RawText and word in data and _is_live(store, word)
         }
         self.deadline = dict.get(store.deadlines, words[1])
         self.before: Any = None  # extra state for the rule

@@ -37,6 +37,7 @@ from pyraft_fast._commands.types.long_lists import LONG_MIN
 from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup, Delivery
 from pyraft_fast._native._entry import Packed, unpacked
 from pyraft_fast._native._keyspace import enum_value
+from pyraft_fast._native._raw_text import RawText, decode_raw, make_raw
 from pyraft_fast._native._snapshot import learn_layouts
 from pyraft_fast.errors import CommandError, StorageError
 
@@ -55,8 +56,10 @@ DATABASE: Final = 11  # the database that the following items belong to
 LIBRARY: Final = 12  # a function library's code and contents; see `libraries`
 EXPIRING_HASH: Final = 13  # each field with its value and its deadline
 KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})
+# The depth in a plain value at which a database may have raw texts.
+RAW_DEPTHS: Final = {PLAIN: 0, LIST: 1, HASH: 1, EXPIRING_HASH: 1, STREAM: 2}
 
-_LEAVES: Final = frozenset({type(None), bool, int, float, str, bytes})
+_LEAVES: Final = frozenset({type(None), bool, int, float, str, RawText, bytes})
 _KEYS: Final = frozenset({int, str, bytes})  # the dict keys that the codec accepts
 STEP_VALUES: Final = 4096  # list items thawed per step; must be even
 _NESTING_MAX: Final = 100
@@ -98,6 +101,16 @@ def is_plain(value: Any, depth: int = 0) -> bool:
 
 def freeze(value: Any) -> tuple[int, Any]:
     """Convert a value to (type code, plain value). Raises CommandError if it cannot be stored."""
+    code, plain = _freeze(value)
+    return code, decode_raw(plain)
+
+
+def with_raw_texts(code: int, plain: Any) -> Any:
+    """Make the long values in a plain value raw, before a database gets it."""
+    return make_raw(plain, RAW_DEPTHS[code]) if code in RAW_DEPTHS else plain
+
+
+def _freeze(value: Any) -> tuple[int, Any]:
     kind = type(value)
     if kind is str:
         return PLAIN, value

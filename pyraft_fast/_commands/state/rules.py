@@ -57,6 +57,7 @@ CHECKED_WRAPPERS: Final = 8  # a handler that `functools.wraps` a built-in one i
 PACKED_REPEATS: Final = 8  # RAFT.ONCE keeps a machine's answer for a Python caller as it was packed
 SCRIPT_BUDGETS: Final = 8  # a script's limits grow with the data that it finds; stops are recorded
 NATIVE_LIBRARIES: Final = 8  # `bit` and `struct` are in C; libraries take arguments as in Redis
+DIGESTED_BYTES: Final = 8  # the outcome of a script covers the bytes of its commands' words
 WHOLE_ZADD: Final = 8  # a ZADD that refuses its only member leaves no empty key
 SCORED_LEX_RANGES: Final = 8  # a lexical range is searched among the members of all scores
 PAGED_LONG_ELEMENTS: Final = 8  # a scan returns a few long elements in pages

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.types import RedisSet, SortedSet
 from pyraft_fast._native._elements import EARLY_END, HashOrder
+from pyraft_fast._native._raw_text import RawText
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
@@ -52,7 +53,7 @@ def _is_long(source: dict[Any, Any]) -> bool:
     for element, value in source.items():
         if isinstance(element, str):
             chars += len(element)
-        if isinstance(value, (str, bytes)):
+        if isinstance(value, (str, RawText, bytes)):
             chars += len(value)
     return chars > SMALL_CHARS
 

@@ -160,6 +160,7 @@ class Store:
         self.deadlines = _keyspace.Keyspace(self.tracker)  # key -> deadline, see above
         self.data.link_deadlines(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
+        self.data.keeps_raw = isinstance(number, int)
         self.removed = 0  # expired keys that `remove_due` has removed; digests include this
         self.now_ms = 0
         self.entry_ms = 0  # the time of the last entry; a read may have moved `now_ms` past it

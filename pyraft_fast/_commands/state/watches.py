@@ -28,6 +28,7 @@ from pyraft_fast._commands.types import (
 )
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import WATCHES_BYTES_MAX
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import StorageError
 
 # The names of entries at `agreement.SYSTEM_OFFSET`.
@@ -36,7 +37,7 @@ WATCH, UNWATCH, EXEC = "watch", "unwatch", "exec"
 KEY_BYTES: Final = 64  # the overhead charged for each key and for each watch
 COMPARED_MAX: Final = 128  # containers with more elements are not compared
 _COMPARED: Final = frozenset({dict, list, RedisList, LongList, RedisSet, SortedSet})
-_EXACT: Final = frozenset({str, bytes, int})  # types whose equal values are indistinguishable
+_EXACT: Final = frozenset({str, RawText, bytes, int})  # equal values of these are indistinguishable
 
 
 class Watch(NamedTuple):

@@ -11,6 +11,8 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, Final
 
+from pyraft_fast._native._raw_text import decode_raw
+
 _HEAP_SPARE: Final = 64
 _HEAP_WALK_COST: Final = 64  # deadlines that a `DueCount` takes in the time of one heap item
 
@@ -162,7 +164,9 @@ class ExpiringHash(dict[Any, Any]):
         """Add what `flat` returns. These fields must not have deadlines yet."""
         times, dates = self.timetables
         for at in range(0, len(flat), 3):
-            field, self[flat[at]], deadline = flat[at : at + 3]
+            field, value, deadline = flat[at : at + 3]
+            field = decode_raw(field)  # a decoder cannot tell fields from values in this form
+            self[field] = value
             if deadline is not None:
                 (times if deadline >= 0 else dates).put(field, abs(deadline))
 

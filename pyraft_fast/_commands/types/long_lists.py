@@ -31,6 +31,7 @@ from pyraft_fast._native._elements import (
 )
 from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked
 from pyraft_fast._native._keyspace import packed_list
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError
 
 LONG_MIN: Final = 65_536  # a growing list becomes a LongList at this length
@@ -225,7 +226,7 @@ class LongList(RedisList):
     def places(self, wanted: object, most: int, scan_max: int, backwards: bool) -> list[int]:
         """Like `_elements.places_of`. Blocks that cannot contain a wanted str are not unpacked."""
         sought = None
-        if type(wanted) is str:
+        if type(wanted) in (str, RawText):
             with suppress(CommandError):  # a str that cannot be packed may still be in a list
                 sought = packb(wanted)
         found: list[int] = []

@@ -19,6 +19,7 @@ cdef Py_ssize_t AT_ONCE_MAX, SIGNATURE_AT
 
 
 cdef class Applier:
+    cdef object _value_filter
     cdef public object _system
     cdef public object _host
     cdef object _store, _data_lock, _tracker

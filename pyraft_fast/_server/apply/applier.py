@@ -20,7 +20,7 @@ from pyraft_fast._commands.state.agreement import (
     read_agreement,
     unpinned,
 )
-from pyraft_fast._commands.state.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
+from pyraft_fast._commands.state.codes import DATABASE, PLAIN, RAW_DEPTHS, SCRIPT, thaw_in_steps
 from pyraft_fast._commands.state.computed import SIGNATURE, ResultHeader, outdate
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.state.store import Store
@@ -30,6 +30,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._native._ahead import AT_ONCE_MAX, warm_entry
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_READ, CommandDecoder, Header, header
 from pyraft_fast._native._keyspace import DigestedRow
+from pyraft_fast._native._raw_text import RawText, decode_raw, has_raw
 from pyraft_fast._native._system import monotonic_ns, tick_ns
 from pyraft_fast._server.apply.change_set import ChangeSet
 from pyraft_fast._server.apply.results import Results
@@ -88,6 +89,7 @@ class Applier:
         self._data_lock = host.data_lock
         self._tracker = host.store.tracker
         self._rows = rows
+        self._value_filter = rows.value_filter
         self._stopwatch: Stopwatch = rows.stopwatch
         self._proposer = proposer
         self._read_queue = read_queue
@@ -318,7 +320,7 @@ class Applier:
         piece: Sequence[tuple[int, Words]] = []
         while True:
             if source is not None:
-                piece = source.take(AT_ONCE_MAX)
+                piece = source.take(AT_ONCE_MAX, self._value_filter)
                 self.prefetch(piece, self._store)
             if ops is None:
                 self._apply(piece, done, known)
@@ -601,21 +603,23 @@ class Applier:
             store.begin(meta.time_ms)
         slice_: list[Item] = []
         length = 0
-        for item in items_in_steps(path, PLAIN, self._system.disk):
+        for item in items_in_steps(path, PLAIN, self._system.disk, RAW_DEPTHS):
             if item is None:
                 yield
                 continue
             if isinstance(item, dict):
                 self._load_slice(store, slice_)  # keep the keys in order
                 with lock:
-                    store.data.update(item)
+                    store.data.update(item if store.data.keeps_raw else decode_raw(item))
                 yield
                 continue
             if item.code == DATABASE:
                 self._load_slice(store, slice_)
                 store = self._host.store.databases.load(item.key, item.value)
                 continue
-            is_long = isinstance(item.value, (str, list, dict)) and item.code != SCRIPT
+            if not store.data.keeps_raw and has_raw(item.value):
+                item = item._replace(value=decode_raw(item.value))
+            is_long = isinstance(item.value, (str, RawText, list, dict)) and item.code != SCRIPT
             size = len(item.value) if is_long else 0
             length += size
             if size < LENGTH_PER_SLICE:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyraft_fast._config.settings import Settings, output_limits_of
 from pyraft_fast._limits import BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
+from pyraft_fast._native._raw_text import ValueFilter
 from pyraft_fast._native._resp import Parser
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import subscriptions
@@ -38,10 +39,12 @@ class BufferLimits:
             self._bulk_bytes_max = min(settings.bulk_bytes_max, BULK_BYTES_MAX)
             self._command_bytes_max = min(settings.input_bytes_max, COMMAND_BYTES_MAX)
 
-    def new_parser(self) -> Parser:
+    def new_parser(self, value_filter: ValueFilter) -> Parser:
         """The parser for a new client."""
         return Parser(
-            bulk_bytes_max=self._bulk_bytes_max, command_bytes_max=self._command_bytes_max
+            bulk_bytes_max=self._bulk_bytes_max,
+            command_bytes_max=self._command_bytes_max,
+            value_filter=value_filter,
         )
 
     def size_advice(self) -> str:

@@ -78,7 +78,7 @@ class Connection(Origin):
         self.front = front
         self.id = 0
         self.info = ClientInfo()
-        self.input = InputBuffer(front.limits.new_parser())
+        self.input = InputBuffer(front.limits.new_parser(front.rows.value_filter))
         self.budget = ReplyBudget(front.host, front.proposer)
         self.caller: Any = Caller()  # its `permissions.ClientIdentity`, once it is connected
         # `DispatchTable`, or `TrackedClient` while the client caches keys.
@@ -181,6 +181,7 @@ class Connection(Origin):
             self.block()
             if isinstance(value, ParkedReply):
                 self.parked = value
+                value.expect_connection()
                 if self._expects_single_server():
                     value.outlast_outages()
             call_soon = self.front.loop.call_soon_threadsafe

@@ -13,6 +13,7 @@ from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.words import Reply, Words, arity_error, integer, option
 from pyraft_fast._limits import MONITORS_MAX
+from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.clients.redaction import quoted, shortened, without_secret_arguments
 from pyraft_fast._server.clients.slow_log import NS_PER_US
 from pyraft_fast.errors import CommandError
@@ -199,7 +200,7 @@ def monitor(connection: Connection, words: Words) -> Status:
 def show(connection: Connection, words: list[str]) -> None:
     """Send a client's command to all monitors."""
     if words[0].lower() != "raft.link":  # traffic between groups, which includes users
-        _show(connection.front, connection.offset, connection.info.peer, words)
+        _show(connection.front, connection.offset, connection.info.peer, decode_raw(words))
 
 
 def show_worker_call(front: Front, offset: int, words: Words) -> None:

@@ -22,5 +22,8 @@ class ParkedReply(Future):
         """Like `leave`, for a caller that stays. It still gets the result of a write under way."""
         self.leave(answer)
 
+    def expect_connection(self) -> None:
+        """Its answer is only encoded, and so may hold raw texts."""
+
     def outlast_outages(self) -> None:
         """Begin to wait even if the node has no majority now."""

@@ -20,10 +20,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from weakref import WeakSet
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.envelope import unwrapped
 from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._commands.spec import Source
 from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.words import Words
+from pyraft_fast._native._keyspace import Keyspace
+from pyraft_fast._native._raw_text import decode_raw, has_raw
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
@@ -49,8 +52,9 @@ class Waiter(ParkedReply):
     """A blocked caller, and the future of its answer."""
 
     __slots__ = (
-        "__weakref__", "born", "database", "has_missed", "has_resumed", "is_trying", "keys",
-        "last_answer", "outlasts_outages", "row", "timer", "wait", "waits",
+        "__weakref__", "born", "database", "has_missed", "has_resumed", "is_built_in",
+        "is_for_connection", "is_trying", "keys", "last_answer", "outlasts_outages", "row", "timer",
+        "wait", "waits",
     )  # fmt: skip
 
     def __init__(
@@ -68,6 +72,8 @@ class Waiter(ParkedReply):
         self.last_answer: object = NOT_DISMISSED  # if its attempt finds nothing
         self.has_missed = False  # a key was touched during the attempt
         self.has_resumed = False  # its caller polls, and so will come for the answer
+        self.is_for_connection = False
+        self.is_built_in = False  # its `wait` runs none of the program's code
         self.outlasts_outages = False
         self.timer: asyncio.TimerHandle | None = None
 
@@ -80,6 +86,9 @@ class Waiter(ParkedReply):
 
     def dismiss(self, answer: object) -> None:
         self.waits.dismiss(self, answer)
+
+    def expect_connection(self) -> None:
+        self.is_for_connection = True
 
     def outlast_outages(self) -> None:
         self.outlasts_outages = True
@@ -128,11 +137,14 @@ class WaiterCall(Call):
         """Park at once, so that no later entry can touch the keys unnoticed."""
         if isinstance(value, Wait):
             self.waiter.waits.park(self.waiter, value)
-        super().deliver(value, source)
+        if self.waiter.is_for_connection and has_raw(value):
+            self.value = value  # a copy would decode it, and such a reply is no stored container
+        else:
+            super().deliver(value, source)
 
     def answer(self, value: object) -> None:
         """A reply in RESP stays as it is, since the waiter may belong to a connection."""
-        if type(value) is RawReply:
+        if type(value) is RawReply or has_raw(value):
             self.future.set(value)
         else:
             super().answer(value)
@@ -203,7 +215,7 @@ class Waits:
         if revise is None or self._front.gate.loading or not is_ours:
             return waiter.words()
         try:
-            return revise(waiter.words(), self._store(waiter.database).data.get)
+            return revise(waiter.words(), self._store(waiter.database).data.live)
         except RaftException as error:
             self.end(waiter, error)
             return None
@@ -301,7 +313,7 @@ class Waits:
     def give_back(self, waiter: Waiter, value: object) -> None:
         """Put back the elements that were taken for a caller that has gone."""
         words_of = waiter.row.spec.give_back
-        for words in () if words_of is None else words_of(waiter.cmd, value):
+        for words in () if words_of is None else words_of(waiter.cmd, decode_raw(value)):
             self._put_back(words, waiter.worker_offset)
 
     def _put_back(self, words: Any, offset: int) -> None:
@@ -324,6 +336,8 @@ class Waits:
         waiter.keys = wait.keys
         waiter.otherwise = wait.otherwise
         waiter.wait = wait
+        row = self._front.rows.find_at(waiter.worker_offset, unwrapped(waiter.cmd)[0])
+        waiter.is_built_in = row is not None and row.spec.is_built_in
         if wait.words is not None:
             waiter.cmd = with_words(waiter.cmd, list(wait.words))
         queues = self._queues[waiter.database]
@@ -407,15 +421,15 @@ class Waits:
 
     def _touched(self, database: int, keys: Iterable[Hashable]) -> None:
         queues = self._queues[database]
+        data = self._store(database).data
         for key in keys:
             if key not in queues:
                 continue
-            value = self._store(database).data.get(key)
             for group, queue in list(queues[key].items()):
                 if group is None:
-                    chosen = [waiter for waiter in queue if _capacity(waiter, key, value) > 0]
+                    chosen = [waiter for waiter in queue if _capacity(waiter, key, data) > 0]
                 else:  # wake only as many as there are elements
-                    chosen = list(islice(queue, max(0, _capacity(next(iter(queue)), key, value))))
+                    chosen = list(islice(queue, max(0, _capacity(next(iter(queue)), key, data))))
                 for waiter in chosen:
                     if group is not None and waiter.row.write:
                         self._try(waiter)  # ahead of whatever the pushing client sends next
@@ -431,7 +445,8 @@ def _group_of(wait: Wait) -> tuple[Any] | None:
     return (wait.share,) if wait.takes else None
 
 
-def _capacity(waiter: Waiter, key: Hashable, value: object) -> int:
+def _capacity(waiter: Waiter, key: Hashable, data: Keyspace) -> int:
+    value = data.live(key) if waiter.is_built_in else data.get(key)  # `get` decodes raw texts
     try:
         return 0 if waiter.wait is None else int(waiter.wait.room(key, value))
     except BaseException:  # the program's, even SystemExit; running the command again does no harm

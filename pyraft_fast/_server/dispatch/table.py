@@ -15,7 +15,16 @@ from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler
-from pyraft_fast._commands.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
+from pyraft_fast._commands.spec import (
+    LOCAL,
+    SPECS,
+    UNDESCRIBED,
+    WRITE,
+    Commands,
+    CommandSpec,
+    Source,
+    spec_for,
+)
 from pyraft_fast._commands.state import agreement
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.copies import copy_small
@@ -28,6 +37,7 @@ from pyraft_fast._commands.syntax import ANY, NO_KEYS
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.commands.entries import as_bound_at, as_replayed
 from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
+from pyraft_fast._native._raw_text import ValueFilter, decode_raw
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.once import wrap_once
@@ -87,6 +97,7 @@ class DispatchTable:
         self._logged_inside: dict[tuple[int, str], BoundCommand] = {}
         self._watched: dict[int, Any] = {}
         self.version = 0  # grows with every change of a table
+        self.value_filter = ValueFilter(self._values_of, SYSTEM_OFFSET, EXEC)
         self.router = Router(host.store, host.command_gate, self._changed)
         host.store.agreed = self.agreed
         host.store.changes.on_switch = self._changed
@@ -120,6 +131,10 @@ class DispatchTable:
         """List the program's handlers that are shadowed by connection commands."""
         names = (name for name, row in self._connection.items() if not row.spec.gives_way)
         return sorted(filter(self._is_replaced, names))
+
+    def _values_of(self, name: str) -> object:
+        spec = self._spec(0, name)
+        return spec.values if spec is not None and spec.is_built_in else None
 
     def _is_replaced(self, name: str) -> bool:
         spec = self._spec(0, name)
@@ -182,7 +197,7 @@ class DispatchTable:
             run = self._bind(spec, offset, run, writes=False)
         else:
             run = self._inside_of(offset, self._reading(spec, run, offset))
-        row = self._row(spec, run)
+        row = self._row(spec, _with_text(spec, run))
         row.offset, row.route = offset, self.router.route_of(spec)
         if spec.is_long is not None:
             row.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
@@ -190,7 +205,7 @@ class DispatchTable:
             if spec.idle is not None:
                 idle = partial(_on_copy, spec.idle) if spec.source is Source.HANDLER else spec.idle
                 idle = self._reading(spec, idle, offset)
-                row.noop = self._bind(spec, offset, idle, writes=False)
+                row.noop = self._bind(spec, offset, _with_text(spec, idle), writes=False)
             if spec.weigh is not None:
                 row.estimate_reply = self._inside_of(offset, spec.weigh)
             row.noop_if, row.noop_least = spec.idle_if, spec.idle_least
@@ -240,7 +255,7 @@ class DispatchTable:
             run = self._bind(
                 spec, offset, self._host.store.changes.observed(spec, run), writes=True
             )
-        row = BoundCommand(shown, run, 1, UNLIMITED, self.failures)
+        row = BoundCommand(shown, _with_text(spec, run), 1, UNLIMITED, self.failures)
         row.spec, row.write, row.offset = spec, True, min(0, offset)
         row.is_built_in = spec.source is Source.BUILT_IN
         self._count(row, name.lower() if offset < 0 else shown)
@@ -385,6 +400,7 @@ class DispatchTable:
 
     def _changed(self) -> None:
         self.version += 1
+        self.value_filter.forget()
         for known in self._known.values():  # first: the others are filled from these
             known.clear()
         self.known.clear()
@@ -393,6 +409,16 @@ class DispatchTable:
         self.logged.clear()
         self._logged_inside.clear()
         self.digested.clear()
+
+
+def _with_text(spec: CommandSpec, run: Handler) -> Handler:
+    """Keep raw words from a handler that replaces a built-in command.
+
+    The filter goes by the table as a command is parsed, and the log by the agreement as it runs.
+    """
+    if spec.is_built_in or SPECS.get(spec.name, UNDESCRIBED).values is None:
+        return run
+    return lambda node, words: run(node, decode_raw(words))
 
 
 def _on_copy(check: Handler, node: Any, words: Words) -> object:

@@ -38,6 +38,7 @@ from pyraft_fast._ipc.os_threads import run_greenlets, start_thread, wait_for_ev
 from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
+from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call
@@ -570,7 +571,7 @@ class Engine:
         if verdict is not None:
             call.finish(verdict)
         elif not row.whole.write:  # runs inside the calling handler
-            value = row.perform(self._host, call.words)
+            value = decode_raw(row.perform(self._host, call.words))
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
         elif self._host.store.tracker.copier is not None:
             self._warn_of_refusal(MACHINES_INNER_WRITE, row.name)

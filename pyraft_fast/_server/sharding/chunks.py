@@ -16,12 +16,13 @@ from typing import Any, Final
 from msgspec import Struct, field
 
 from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
-from pyraft_fast._commands.state.codes import freeze, shift_clock, shifted
+from pyraft_fast._commands.state.codes import freeze, shift_clock, shifted, with_raw_texts
 from pyraft_fast._commands.state.rules import GROUPED_HANDLERS, HASHED_REPEATS
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import SortedSet, Stream
 from pyraft_fast._limits import KIB, MOVED_KEY_BYTES_MAX
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._server.sharding.edits import (
     COLLECTIONS,
     EditRecorder,
@@ -99,7 +100,7 @@ def _is_long(value: Any) -> bool:
         first = next(iter(value.items()))
     else:
         first = [next(iter(value.scores if type(value) is SortedSet else value))]
-    item_bytes = sum(len(part) for part in first if isinstance(part, (str, bytes)))
+    item_bytes = sum(len(part) for part in first if isinstance(part, (str, RawText, bytes)))
     return len(value) > WHOLE_ITEMS_MAX or len(value) * item_bytes > CHUNK_BYTES
 
 
@@ -149,7 +150,7 @@ def put_chunk(store: Store, chunk: Chunk, ahead_ms: int) -> None:
 def _put_keys(items: list[Any], ahead_ms: int, store: Store) -> None:
     for key, code, value, deadline in items:
         shift_clock(code, value, ahead_ms)
-        store.load_item(key, code, value, shifted(deadline, ahead_ms))
+        store.load_item(key, code, with_raw_texts(code, value), shifted(deadline, ahead_ms))
 
 
 def _put_sessions(chunk: Chunk, ahead_ms: int, sessions: Store) -> None:

@@ -26,7 +26,14 @@ from typing import Any, Final
 
 from pyraft_fast._commands.effects import effects_of
 from pyraft_fast._commands.spec import SPECS, CommandSpec
-from pyraft_fast._commands.state.codes import STREAM, freeze, shift_clock, shifted, thaw
+from pyraft_fast._commands.state.codes import (
+    STREAM,
+    freeze,
+    shift_clock,
+    shifted,
+    thaw,
+    with_raw_texts,
+)
 from pyraft_fast._commands.state.copies import FIXED
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.stream_codes import freeze_head
@@ -42,6 +49,7 @@ from pyraft_fast._commands.types.long_lists import LONG_MIN
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import KIB
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.sharding.keys import keys_of
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import ENTRY, KEY, STORE
@@ -120,6 +128,7 @@ class EditRecorder(DirtyKeys):
                 self._add_fields(store, key, words[2:])
                 return
         for key, command in effects_of(SPECS[name], words, keys_of(name, words), result):
+            command = decode_raw(command)
             if key not in keys:
                 continue
             if command is None or not FIXED.issuperset(map(type, command)):
@@ -295,6 +304,8 @@ def take_parts(main: Store) -> list[bytes]:
 
 def _add(key: Hashable, ahead_ms: int, code: int, plain: object, store: Store) -> None:
     shift_clock(code, plain, ahead_ms)
+    if store.data.takes_raw(key):
+        plain = with_raw_texts(code, plain)
     if key not in store.data:
         store.load_item(key, code, plain, None)
         return

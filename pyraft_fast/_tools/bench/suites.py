@@ -23,6 +23,7 @@ WITH_QUOTAS: Final = (*REDIS, "quota_node-1", "quota_node-3")
 PIPELINE: Final = 16
 PEER_KEYS: Final = 1000  # few, since some peers take a minute for more
 DATA_BYTES_MAX: Final = 64 << 20  # of all large values together
+BINARY_BYTES: Final = 20_000
 COMMANDS: Final = (
     "INCR", "MSET", "RPUSH and LPOP", "LRANGE", "SADD and SREM", "SISMEMBER", "ZINCRBY", "XADD",
     "PUBLISH",
@@ -65,6 +66,15 @@ def _three_loads(keys: int, name: str) -> dict[str, Workload]:
     return _rows(Workload(name, keys, clients=1)) | _both_depths(keys, name)
 
 
+def _binary_rows(keys: int) -> dict[str, Workload]:
+    keys = min(keys, DATA_BYTES_MAX // BINARY_BYTES)
+    load = partial(Workload, keys=keys, value_bytes=BINARY_BYTES)
+    return {
+        f"{name} of {BINARY_BYTES:,} random bytes": load(f"binary {name}")
+        for name in ("GET", "SET")
+    }
+
+
 def _table(session: Session) -> None:
     keys = session.options.keys
     load = partial(Workload, keys=keys)
@@ -73,7 +83,7 @@ def _table(session: Session) -> None:
         *(load(name) for name in ("GET", "SET")),
         *(load(name, depth=PIPELINE) for name in ("GET", "SET", "transaction", "HGETALL", "HSET")),
     )
-    _rates(session, USUAL, rows | _three_loads(keys, "Lua script"))
+    _rates(session, USUAL, rows | _three_loads(keys, "Lua script") | _binary_rows(keys))
     _rates(session, WITH_QUOTAS, _three_loads(keys, "Python handler"))
 
 

@@ -5,11 +5,14 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 import shlex
+from random import Random
 from typing import Final, NamedTuple
 
 from pyraft_fast._tools.bench.protocols import NUMBER, Commands
 
 VALUE: Final = "__data__"
+BINARY_VALUE: Final = "__binary__"
+BINARY_SET: Final = f"SET binary:{NUMBER} {BINARY_VALUE}"
 SET: Final = f"SET key:{NUMBER} {VALUE}"
 FIVE: Final = [f"{letter}:{NUMBER}" for letter in "abcde"]
 NEW_HASH: Final = f"HSET hash:{NUMBER} " + " ".join(f"{word[0]} {word}" for word in FIVE)
@@ -58,6 +61,8 @@ class Request(NamedTuple):
 REQUESTS: Final = {
     "SET": Request(SET, SET),
     "GET": Request(f"GET key:{NUMBER}", SET),
+    "binary SET": Request(BINARY_SET, BINARY_SET),
+    "binary GET": Request(f"GET binary:{NUMBER}", BINARY_SET),
     "transaction": Request(f"MULTI; {SET}; INCR counter:{NUMBER}; EXEC", SET),
     "HSET": Request(f"HSET hash:{NUMBER} c c:{NUMBER}", NEW_HASH),
     "HGETALL": Request(f"HGETALL hash:{NUMBER}", NEW_HASH),
@@ -100,7 +105,9 @@ class Workload:
 
 def parse(text: str, value_bytes: int) -> Commands:
     """Split a request's text into commands and words, and fill in the value."""
-    value = "x" * value_bytes
-    return [
-        [word.replace(VALUE, value) for word in shlex.split(command)] for command in text.split(";")
-    ]
+    values = {VALUE: "x" * value_bytes}
+    if BINARY_VALUE in text:
+        data = Random(0).randbytes(value_bytes).replace(b"\n", b" ")  # the generator counts lines
+        values[BINARY_VALUE] = data.decode("utf-8", "surrogateescape")
+    commands = map(shlex.split, text.split(";"))
+    return [[values.get(word, word) for word in words] for words in commands]

@@ -17,6 +17,7 @@ from pyraft_fast._commands.state.codes import ABSENT, DATABASE, freeze, thaw
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._storage.dump import one_line, shown_word
 from pyraft_fast._storage.snapshot import read_items
 from pyraft_fast.errors import CommandError, RaftException
@@ -55,7 +56,7 @@ THERE: Final = _Description("there")
 
 def command_line(words: list[Any]) -> str:
     """A command as a person would type it."""
-    return one_line(" ".join(shown_word(word) for word in words))
+    return one_line(" ".join(shown_word(word) for word in decode_raw(words)))
 
 
 # Packing

@@ -14,6 +14,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import arity_error
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.clients import connection_commands  # noqa: F401  # known on each real node
 from pyraft_fast.errors import RaftException
 from pyraft_fast.protocol.replies import NIL_ARRAY
@@ -27,6 +28,7 @@ class FakeNode:
     """Each command is its own entry, `step_ms` after the one before."""
 
     logs_reads = False  # treat reads as if a writing script had called them
+    keeps_raw = False  # in replies, as for a connection
 
     def __init__(self, worker: Worker | None = None, step_ms: int = 0) -> None:
         self.nid, self.addr, self.state = "1", "127.0.0.1:5010", "l"
@@ -92,7 +94,8 @@ class FakeNode:
             self.random.seed(self.index)
         else:
             self.store.begin_read(self.clock_ms)
-        return row.function(self, list(words))
+        reply = row.function(self, list(words))
+        return reply if self.keeps_raw else decode_raw(reply)
 
     def ask(self, *words: Any) -> Any:
         """Run one command; an error is returned."""
@@ -125,6 +128,13 @@ def reloaded(node: FakeNode) -> FakeNode:
         loaded = msgpack.unpackb(packed, unicode_errors="surrogateescape", strict_map_key=False)
         twin.store.load_item(*loaded)
     return twin
+
+
+def snapshot_of(store: Store) -> bytes:
+    """The bytes of the store's items in a snapshot."""
+    chunks: list[bytes] = []
+    store.dump_items().encode(lambda _, chunk: chunks.append(chunk), 1 << 20, 1 << 20)
+    return b"".join(chunks)
 
 
 def at_level(level: int) -> FakeNode:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import random
-from collections.abc import Iterator
 from itertools import product
 
 import pytest
@@ -12,12 +11,12 @@ import pytest
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.footprint import Footprint
-from pyraft_fast._commands.syntax import KEY_WORDS, pieces
 from pyraft_fast._commands.types import LongList
 from pyraft_fast.errors import RaftException
 from tests.support.samples import IS_LONG
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.subscribers import Ear, Telling
+from tests.unit.commands.syntax_words import HUGE, filled
 
 TRIES = 12 if IS_LONG else 6  # for each command and type
 TYPES = {
@@ -41,27 +40,6 @@ TYPES = {
     "empty stream": ["xgroup create k 1 0 mkstream"],
     "tree": ["tmk /k", "tmk /k/a a 1"],
 }
-HUGE = [str(number) for number in (2**63 - 1, 2**63 - 1, 1 - 2**63, -(2**63), 2**64, 1e308, 2, 2)]
-ODD = ["0", "-1", "2", "a", "", "inf", "nan", "0.5", "*", "-", "+", "(1", "km", "u8", "\udcff"]
-
-
-def filled(syntax: str, rng: random.Random, is_huge: bool) -> Iterator[str]:
-    """Words that follow a syntax. Most are 1, which is a count, a score, a field and an id."""
-    for piece in pieces(syntax):
-        if piece == "..." or (piece[0] == "[" and rng.random() < 0.5):
-            continue
-        if piece[0] in "[<":
-            yield from filled(rng.choice(piece[1:-1].split("|")), rng, is_huge)
-        elif piece.isupper():
-            yield piece
-        elif piece in KEY_WORDS:
-            yield "k"
-        elif piece == "path":
-            yield rng.choice(["/k", "/k/a"])
-        elif piece == "unit":
-            yield "km"
-        else:
-            yield rng.choice(HUGE if is_huge else ODD) if rng.random() < 0.5 else "1"
 
 
 def ask(node: FakeNode, words: list[str]) -> None:

@@ -20,7 +20,7 @@ from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._entry import Packed, packed, unpacked
 from tests.support.samples import sample
-from tests.unit.commands.fake_node import FakeNode, shown
+from tests.unit.commands.fake_node import FakeNode, shown, snapshot_of
 from tests.unit.commands.random_commands import FAMILIES, KEYS, Command, Dealer
 from tests.unit.commands.random_data_commands import FAMILIES as MORE
 
@@ -38,13 +38,6 @@ def store_with(warm_max: int) -> Store:
 def lying(store: Store) -> dict[Any, type]:
     """The type that is really stored under each key."""
     return {key: type(value) for key, value in dict.items(store.data)}
-
-
-def snapshot_of(store: Store) -> bytes:
-    """The bytes of the store's items in a snapshot."""
-    chunks: list[bytes] = []
-    store.dump_items().encode(lambda _, chunk: chunks.append(chunk), 1 << 20, 1 << 20)
-    return b"".join(chunks)
 
 
 def cooled(store: Store) -> Store:

@@ -1,0 +1,161 @@
+# Raw texts in the data; see _raw_text.pyx. Included by _keyspace.pyx.
+#
+# They are the values of a hash, the elements of a list or the words of a stream, never anything
+# deeper. A raw string is stored as a packed one.
+#
+# Before a program gets a container, `expose` decodes its raw texts in place. While the program
+# holds it, built-in commands add no new ones (`takes_raw`). A large container also stays like that
+# afterwards, so that the next fetch need not search it again.
+
+cdef extern from "Python.h":
+    void* PyType_GetSlot(PyTypeObject* kind, int slot)
+    const int Py_sq_ass_item
+
+ctypedef int (*SetItem)(object items, Py_ssize_t at, object item) except -1
+
+cdef enum:
+    SEARCHED_MAX = 64  # elements; a container up to this size is searched at every fetch
+    EXPOSED_KEYS_MAX = 65536
+
+cdef Py_ssize_t* _raw_count = raw_counter()
+# Another thread may expose a list while the log is applied. Unlike a method call, the slot cannot
+# start a garbage collection, during which that list could change.
+cdef SetItem _deque_set = <SetItem> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_ass_item)
+cdef bint _has_exposed = False  # until then, no reference to a container is a program's
+
+
+cdef inline bint is_raw(PyObject* value) noexcept:
+    return kind_of(value) == <PyTypeObject*> RawText
+
+
+cdef inline int expose(Keyspace data, object key, object value) except -1:
+    """Prepare the value at `key` for a program."""
+    global _has_exposed
+    if not data.keeps_raw or is_fixed(<PyObject*> value):
+        return 0
+    _has_exposed = True
+    if not _raw_count[0] or key in data.exposed or decode_container(value) <= SEARCHED_MAX:
+        return 0
+    if data.tracker.is_applying and data.tracker.is_stranger():
+        return 0  # a command may be between `takes_raw` and its change
+    if len(data.exposed) >= EXPOSED_KEYS_MAX:  # deleted keys stay in it
+        data.exposed.clear()
+    if PyDict_GetItemWithError(data, key) == <PyObject*> value:
+        data.exposed.add(key)
+    return 0
+
+
+cdef Py_ssize_t decode_container(object value) except -1:
+    """Decode the raw texts in a stored value. Returns the number of places that it has searched."""
+    cdef int form = form_of(value)
+    cdef Py_ssize_t count = 0
+    if PyDict_Check(value):
+        return decode_fields(value)
+    if type(value) is list or form == FORM_RUN or form == FORM_BLOCKS:
+        count = decode_elements(value)
+    if form == FORM_BLOCKS:
+        count += decode_elements(value.middle.front)
+        for block in list(value.middle.blocks):
+            count += decode_elements(block) if type(block) is list else 1
+    elif form == FORM_ITEMS and hasattr(value, "entries"):  # a stream
+        for block in list(value.entries.blocks):
+            count += decode_entries(block)
+    return count
+
+
+cdef Py_ssize_t decode_entries(list block) except -1:
+    cdef Py_ssize_t at
+    for at, entry in enumerate(block):
+        as_text = decode_raw(entry)
+        if at < len(block) and block[at] is entry:  # unless another thread has trimmed it
+            block[at] = as_text
+    return len(block)
+
+
+cdef Py_ssize_t decode_fields(object fields) except -1:
+    cdef PyObject* field
+    cdef PyObject* value
+    cdef Py_ssize_t at = 0
+    while PyDict_Next(fields, &at, &field, &value):
+        if is_raw(value):
+            PyDict_SetItem(fields, <object> field, str(<object> value))
+    return PyDict_Size(fields)
+
+
+cdef Py_ssize_t decode_elements(object items) except -1:
+    cdef Py_ssize_t at = 0
+    cdef bint is_list = PyList_Check(items)
+    for item in items if is_list else _deque_iter(items):
+        if type(item) is RawText and is_list:
+            items[at] = str(item)
+        elif type(item) is RawText:
+            _deque_set(items, at, str(item))
+        at += 1
+    return at
+
+
+cdef bint takes_raw(Keyspace data, object key) except -1:
+    """Whether a raw text may go into the container at `key`. The caller must not hold that yet."""
+    cdef PyObject* found = PyDict_GetItemWithError(data, key)
+    if found is NULL or is_packed(found) or not _has_exposed:
+        return data.keeps_raw
+    return data.keeps_raw and refs_of(found) == 1 and key not in data.exposed
+
+
+cdef int adapt_words(Keyspace data, object key, object words) except -1:
+    """Implements `Keyspace.adapt`."""
+    if PyList_Check(words) and not takes_raw(data, key):
+        decode_elements(words)
+    return 0
+
+
+cdef object packed_raw(RawText text):
+    """A raw text as a stored string."""
+    cdef int at, header = 3 if text.size <= 0xFFFF else 5
+    if text.size <= 0xFF:
+        return _pack(_codes[str], text)
+    packed = packed_blank(_packed_kind, _codes[str], header + text.size)
+    cdef unsigned char* data = (<packed_value*> packed).data
+    data[0] = STR_16 if header == 3 else STR_32
+    for at in range(1, header):
+        data[at] = text.size >> 8 * (header - 1 - at) & 0xFF
+    memcpy(data + header, text.data, text.size)
+    return packed
+
+
+def raw_string(stored, /):
+    """A long packed str as a raw text that shares its bytes, or None for any other value."""
+    cdef int header = header_size(<PyObject*> stored)
+    cdef packed_value* held = <packed_value*> stored
+    if not header or held.data[0] not in (STR_16, STR_32):
+        return None
+    return raw_text_in(stored, <const char*> held.data + header, held.size - header)
+
+
+cdef u64 raw_digest(RawText text, int level) except? 0:
+    """The digest of a raw text's str."""
+    if level < 0:
+        return walk(str(text), level)
+    if not text.digest:
+        text.measure()
+        if text.length * text.width <= WHOLE_BYTES_MAX:
+            text.digest = walk(str(text), level)
+        else:
+            text.digest = digest_of_ends(text)
+    return text.digest
+
+
+cdef u64 digest_of_ends(RawText text) except? 0:
+    """Like `stretch`, but it decodes little more than the characters that count."""
+    cdef Py_ssize_t count = END_BYTES // text.width
+    cdef Py_ssize_t size = count
+    cdef str head = "", tail = ""
+    # A cut through a character leaves up to three wrong ones there.
+    while min(len(head), len(tail)) < count + 3:
+        size = min(size + size // 4, text.size)
+        head = word_text(text.data, size)
+        tail = word_text(text.data + text.size - size, size)
+    widest = "\xff" if text.width == 1 else "\uffff" if text.width == 2 else "\U0010ffff"
+    ends = "".join([head[:count], tail[len(tail) - count:], widest])
+    cdef u64 state = mixed(IS_TEXT * 8 + text.width, <u64> (text.length * text.width))
+    return digest_bytes(PyUnicode_DATA(ends), 2 * END_BYTES, state)
