@@ -225,6 +225,27 @@ def test_an_answered_call_never_runs_with_edited_code(tmp_path: Path, nodes: int
         assert dev.call("visit", "home", node=nodes) == 1001
 
 
+def test_an_edit_outside_a_handler_does_not_change_its_results(tmp_path: Path) -> None:
+    with Session(tmp_path, "--nodes 1 orders.py") as dev:
+        dev.expect(READY)
+        step = tmp_path / "step"
+        step.write_text("1")
+        dev.edit("import time", f"import time\n{NO_EARLY_SNAPSHOTS}")
+        dev.edit(BY_ONE, "page, open('step').read())")
+        dev.expect(READY)
+        dev.call("visit", "home")
+        dev.type("k")
+        dev.expect("Killed")
+        step.write_text("5")
+        dev.program.touch()
+        dev.expect("another outcome")
+        dev.expect(WAITING)
+        step.write_text("1")
+        dev.program.touch()
+        dev.expect(READY)
+        assert dev.call("get", "home") == "1"
+
+
 def test_ctrl_c_during_a_reload_keeps_the_data(tmp_path: Path) -> None:
     with Session(tmp_path, "--dir data orders.py") as dev:
         dev.expect(READY)

@@ -6,7 +6,8 @@ answers anybody, and stalls (`upgrades.apply_stall`): it fetches the data from a
 asks its operator if no node has them. A single node exits.
 
 A single node only warns if a plain handler may be the cause. Programs written for pyraft call
-`time.time()` in handlers, and must keep starting.
+`time.time()` in handlers, and must keep starting. Under `pyraft-fast dev` it exits all the same,
+since an edit is the likely cause.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from functools import partial
 from typing import Final, NoReturn
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._development import is_under_dev
 from pyraft_fast._native._keyspace import Outcome
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
@@ -137,7 +139,8 @@ class OutcomeLog:
         text = f"in entry {index} of the log, {what} has another outcome than when it first ran"
         versions = self._versions
         is_plain = self._outcome.has_handlers and not is_machine
-        if not versions.may_accept and (versions.has_others or not is_plain):
+        only_warns = is_plain and not (versions.has_others or is_under_dev())
+        if not (versions.may_accept or only_warns):
             error = CannotApply(text, index, is_begun=True, is_applied=True, cure=CURE)
             self._stall.after_entry = partial(_raise, error)
             return False
