@@ -18,6 +18,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 
+from pyraft_fast._refusals import NodePortInUse
 from pyraft_fast.errors import ConfigError, RaftException, StartError, StorageError
 
 GC_THRESHOLDS = (20_000, 50, 100)  # one pipeline creates thousands of lists and tuples
@@ -50,7 +51,6 @@ upgrade and repair:
 start one node of three:
   pyraft-fast -i 1 -a 127.0.0.1:5010 --dir n1 -e 2/127.0.0.1:5020,3/127.0.0.1:5030
 """
-PORT_IN_USE = re.compile(r"port \d+ \(for (clients|other nodes)\) on \S+ is in use")
 NEXT_PORT = ". Each node also uses its port + 1, so keep nodes at least 2 apart"
 # Words that people try first, and the commands that they mean.
 SYNONYMS = {
@@ -125,10 +125,8 @@ def run_node(argv: Sequence[str]) -> int:
     gc.freeze()  # startup objects live forever, and commands create no cycles
     try:
         return node.run()
-    except StartError as error:
-        if PORT_IN_USE.match(str(error)):
-            raise StartError(f"{error}{NEXT_PORT}") from None
-        raise
+    except NodePortInUse as error:
+        raise StartError(f"{error}{NEXT_PORT}") from None
 
 
 def dump_files(argv: Sequence[str]) -> int:

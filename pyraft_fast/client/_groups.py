@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any, Final
 
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._routing import slot_of
-from pyraft_fast.errors import CommandError, Moved, ReplyError
+from pyraft_fast.errors import CommandError
 
 # The answer of one group would be mistaken for that of the whole cluster.
 PER_GROUP: Final = frozenset(
@@ -18,12 +17,6 @@ PER_GROUP: Final = frozenset(
 SCRIPTS: Final = frozenset({"eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"})
 ANYWHERE: Final = -2  # in place of a slot: any group can answer
 MACHINE: Final = -1  # in place of a slot: the command belongs to a typed machine, in group 0
-
-
-def redirection(reply: ReplyError) -> Moved | None:
-    """Recognize MOVED by its whole form, since a program may use that code for its own errors."""
-    found = re.fullmatch(r"MOVED ((\d{1,5}) \S+:\d{1,5})", str(reply))
-    return Moved(found[1]) if found and int(found[2]) < SLOTS else None
 
 
 def guess_slot(words: Sequence[Any], key_at: int) -> int | None:

@@ -27,8 +27,9 @@ from pyraft_fast._config.address import Address
 from pyraft_fast._limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._resp import encode_command
+from pyraft_fast._refusals import is_machine_redirection, redirection
 from pyraft_fast.client._addresses import read_members
-from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot, redirection
+from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot
 from pyraft_fast.client._typed import packed, written
 from pyraft_fast.errors import (
     CommandError,
@@ -341,7 +342,7 @@ class ClusterOperation(Operation):
         return reply
 
     def _error_in(self, reply: ReplyError) -> RaftException:
-        if self._group.number and str(reply).startswith("ASK 0 "):
+        if self._group.number and is_machine_redirection(reply):
             self.slot = MACHINE
             self._redirection = Moved(str(reply))
             return self._redirection

@@ -134,6 +134,7 @@ def test_port_in_use_is_one_line_and_status_1(tmp_path: Path) -> None:
             result = run("-m", "pyraft_fast", "-a", f"127.0.0.1:{port}", cwd=tmp_path)
         assert result.returncode == 1, result
         assert str(taken) in one_line(result.stderr)
+        assert "keep nodes at least 2 apart" in result.stderr
 
 
 def test_unwritable_folder_is_one_line_and_status_1(tmp_path: Path) -> None:

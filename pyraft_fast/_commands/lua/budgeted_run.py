@@ -15,10 +15,10 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import REPLY_BYTES_MAX, SCRIPT_GROWN_MEMORY_BYTES_MAX
 from pyraft_fast._native._raw_text import RawText, ValueFilter
 from pyraft_fast._native._resp import encode_within
+from pyraft_fast._refusals import is_reply_too_long
 from pyraft_fast.errors import RaftException
 
 GRANT_STEPS_MIN: Final = 50_000  # smaller amounts add up first, which spares short scripts the call
-TOO_LONG: Final = b"-ERR a reply has at most"
 NEAR_PLACES: Final = 100  # from an end of a list
 NEAR_STEPS: Final = 300  # to remove an element there
 
@@ -109,7 +109,7 @@ class BudgetedRun(ScriptRun):
             return reply
         bytes_max = self._reply_bytes_max
         encoded = encode_within(reply, protocol, bytes_max)
-        is_too_long = encoded.startswith(TOO_LONG)
+        is_too_long = is_reply_too_long(encoded)
         self._note_reply(reply, bytes_max if is_too_long else len(encoded))
         if is_too_long and self._reply_bytes_max > bytes_max:
             encoded = encode_within(reply, protocol, self._reply_bytes_max)

@@ -29,6 +29,7 @@ from pyraft_fast._limits import (
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._lua import NATIVE, LuaState, shortest_text, standard_library
 from pyraft_fast._native._raw_text import decode_raw
+from pyraft_fast._refusals import CompileError
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 
 LOG_LINES_MAX: Final = 10  # for each run of a script
@@ -174,12 +175,12 @@ class Interpreter:
         if is_library:
             name, what = b"@user_function", "function"
         if text[:1] == "\x1b":
-            raise CommandError(f"Error compiling {what}: bytecode is not accepted")
+            raise CompileError(f"Error compiling {what}: bytecode is not accepted")
         ok, trouble = self._compile(sha, text, name)
         if trouble == OUT_OF_MEMORY:
             raise NoRoom
         if not ok:
-            raise CommandError(f"Error compiling {what}: {trouble}")
+            raise CompileError(f"Error compiling {what}: {trouble}")
 
     def run(
         self,

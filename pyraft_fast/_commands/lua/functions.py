@@ -26,6 +26,7 @@ from pyraft_fast._commands.words import (
     text,
 )
 from pyraft_fast._rdb.payload import dump_libraries
+from pyraft_fast._refusals import CompileError
 from pyraft_fast.errors import CommandError, NotBusy, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 
@@ -89,9 +90,9 @@ def _functions_of(context: Context, library: Library) -> tuple[Function, ...]:
     words = ["function", "", "0"]
     try:
         found: Any = run(context, library.script_name, library.code, 0, words, False, None, "")
+    except CompileError:
+        raise
     except RaftException as error:
-        if str(error).startswith("Error compiling"):
-            raise
         message = error.wire().partition(" script: ")[0]
         raise CommandError(f"Error registering functions: {message}") from None
     if not found:

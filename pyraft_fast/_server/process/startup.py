@@ -13,6 +13,7 @@ from typing import Any, Final
 from pyraft_fast._config.address import ANYWHERE, OPTIONAL, is_loopback
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import BULK_BYTES_MAX, LEADERLESS_SECONDS_MAX, MIB
+from pyraft_fast._refusals import NodePortInUse
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import is_in_use
 from pyraft_fast._storage.snapshot import remove_leftovers
@@ -235,5 +236,6 @@ def listen(
             hint = f"cannot be bound: {host} is not an address of this host; see --bind"
         else:
             hint = f"cannot be bound: {error.strerror}"
-        raise StartError(f"port {port} ({purpose}) on {host} {hint}") from None
+        kind = NodePortInUse if error.errno == errno.EADDRINUSE and flag == "-a" else StartError
+        raise kind(f"port {port} ({purpose}) on {host} {hint}") from None
     return listener

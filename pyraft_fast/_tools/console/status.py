@@ -18,7 +18,7 @@ from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
-from pyraft_fast.errors import Loading, NoAuth, RaftException, WrongPass, printable
+from pyraft_fast.errors import ClusterDown, Loading, NoAuth, RaftException, WrongPass, printable
 
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\
@@ -266,9 +266,7 @@ def _groups(named: ParsedAddresses, member: Address) -> list[dict[str, Any]]:
     """Describe the groups, or none while this one has not joined the cluster."""
     try:
         groups, nodes = ask(named, member, "RAFT.GROUPS"), ask(named, member, "CLUSTER", "NODES")
-    except RaftException as error:
-        if not any(code in str(error) for code in ("CLUSTERDOWN", "LOADING")):
-            raise
+    except (ClusterDown, Loading):
         return []
     rows = map(str.split, nodes.splitlines())
     failed = {row[1].partition("@")[0] for row in rows if "fail" in row[2].split(",")}

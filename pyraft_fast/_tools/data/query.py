@@ -12,10 +12,19 @@ from pyraft_fast._native._resp import encode_command
 from pyraft_fast._tools.data.connection_flags import explained, with_login
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.errors import Loading, NoAnswer, NoAuth, RaftException, ReplyError, WrongPass
+from pyraft_fast.errors import (
+    ClusterDown,
+    Loading,
+    NoAnswer,
+    NoAuth,
+    RaftException,
+    ReplyError,
+    WrongPass,
+)
 
 DEV_PORTS: Final = "5010,5020,5030"  # any one of these nodes may have been killed
 ANSWER_SECONDS: Final = 4.0  # longer than a node waits for its cluster
+ERRORS_BY_CODE: Final = {ClusterDown.code: ClusterDown, Loading.code: Loading}
 
 
 def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddresses:
@@ -39,16 +48,20 @@ def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool 
     except OSError as error:
         reason = getattr(error, "strerror", None) or error
         raise NoAnswer(f"no node answers at {member} ({reason})") from None
-    is_refused = isinstance(reply, ReplyError) and reply.code == NoAuth.code
-    if login and (is_refused or (needs_login and str(login[0]).startswith(WrongPass.code))):
+    is_refused = _has_code(reply, NoAuth.code)
+    if login and (is_refused or (needs_login and _has_code(login[0], WrongPass.code))):
         raise WrongPass(f"{member} rejected the user name or password")
     if not isinstance(reply, ReplyError):
         return reply
     if not is_refused:
-        kind = Loading if reply.code == Loading.code else RaftException
+        kind = ERRORS_BY_CODE.get(reply.code, RaftException)
         raise kind(f"{member} answers: {str(reply).removeprefix('ERR ')}")
     with explained():
         raise NoAuth(str(reply))
+
+
+def _has_code(reply: object, code: str) -> bool:
+    return isinstance(reply, ReplyError) and reply.code == code
 
 
 def ask_any(named: ParsedAddresses, *words: Any) -> tuple[Address, Any]:

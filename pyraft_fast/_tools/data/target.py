@@ -21,6 +21,7 @@ from pyraft_fast._rdb.payload import (
 )
 from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
+from pyraft_fast._refusals import is_missing_key, is_missing_library, is_stale_stream_id
 from pyraft_fast._tools.data.pieces import COUNTING, length_of, lifetimes_of, pieces_of, words_in
 from pyraft_fast.client._batches import Batches
 from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
@@ -176,7 +177,7 @@ class ImportTarget:
         try:
             self.client(0).command("FUNCTION", "DELETE", name)
         except CommandError as error:
-            if "Library not found" not in str(error):
+            if not is_missing_library(error):
                 self.refuse(0, FUNCTIONS, str(error))
 
     def _put_in_pieces(self, database: int, key: str, end_ms: int, value: Value) -> None:
@@ -199,7 +200,7 @@ class ImportTarget:
             try:
                 client.command("RENAME", staging, key)
             except CommandError as error:
-                if not may_be_gone or "no such key" not in str(error):
+                if not may_be_gone or not is_missing_key(error):
                     raise
                 client.command("DEL", key)  # the deadline has already passed
         except (CommandError, NoPerm, OutOfMemory) as error:
@@ -221,7 +222,7 @@ def _build(client: Batches, key: str, value: Value) -> bool:
             client.command(*commands[0])
         else:
             for reply in client.batch(commands):
-                if isinstance(reply, RaftException) and "equal or smaller" not in str(reply):
+                if isinstance(reply, RaftException) and not is_stale_stream_id(reply):
                     raise reply
         if number == 0:
             client.command("PEXPIRE", key, STAGING_MS)

@@ -13,9 +13,10 @@ import pytest
 
 from pyraft_fast import cli, raft
 from pyraft_fast._config.address import parse_address, read_address
+from pyraft_fast._refusals import NodePortInUse
 from pyraft_fast._tools.console import status
 from pyraft_fast._tools.data import query
-from pyraft_fast.errors import NoAnswer, RaftException, StartError, WrongPass
+from pyraft_fast.errors import NoAnswer, RaftException, WrongPass
 from pyraft_fast.node import RaftNode
 from tests.unit.server.fake import eventually, running
 
@@ -70,7 +71,7 @@ def test_a_bare_command_takes_port_5010_and_tells_of_the_next_port(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def run(node: RaftNode) -> int:
-        raise StartError(f"port 5011 (for other nodes) on {node.settings.addr} is in use")
+        raise NodePortInUse(f"port 5011 (for other nodes) on {node.settings.addr} is in use")
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(RaftNode, "run", run)
