@@ -1,15 +1,11 @@
 """The ledger in SQL, tuned as well as we could. Both databases return bare rows."""
 
 import asyncio
-import os
-import pwd
-import signal
 import sqlite3
-import subprocess
 from functools import partial
 
 from tests.bench.ledger import ACCOUNTS, FUNDS, PAGE_ITEMS, READ_ACCOUNTS
-from tests.e2e.cluster import eventually
+from tests.bench.postgres import USER, Postgres
 
 CONNECTIONS_MAX = 64
 TABLES = """
@@ -46,48 +42,15 @@ LEFT JOIN (SELECT * FROM history WHERE source = $1 ORDER BY id DESC LIMIT {PAGE_
 WHERE a.id = $1
 """
 TOTALS = "SELECT sum(balance), (SELECT count(*) FROM history) FROM accounts"
-TUNING = [
-    "--shared_buffers=512MB", "--max_wal_size=4GB", "--jit=off", "--random_page_cost=1.1",
-    "--enable_bitmapscan=off", "--listen_addresses=127.0.0.1",
-]  # fmt: skip
 
 
 def start_postgres(programs, folder, ports, stack):
-    """Start a primary, and standbys of which one must have synced each commit."""
-    owner = pwd.getpwnam("nobody") if os.getuid() == 0 else None  # it refuses to run as root
-    options = {"cwd": folder, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    if owner:
-        os.chown(folder, owner.pw_uid, owner.pw_gid)
-        options.update(user=owner.pw_uid, group=owner.pw_gid, extra_groups=[])
-
-    def start(program, *words):
-        return subprocess.Popen([f"{programs}/{program}", *map(str, words)], **options)
-
-    def succeeds(program, *words):
-        return start(program, *words).wait() == 0
-
-    primary = ["-h", folder, "-p", ports[0], "-U", "bench"]
-
-    def run(*statements):
-        words = [f"--command={statement}" for statement in statements]
-        return succeeds("psql", *primary, "-d", "postgres", "-v", "ON_ERROR_STOP=1", *words)
-
-    for port in ports:
-        if port == ports[0]:
-            assert succeeds("initdb", "-U", "bench", "-A", "trust", "--no-locale", "-D", port)
-        else:
-            assert succeeds("pg_basebackup", *primary, "-R", "-c", "fast", "-D", port)
-        server = start("postgres", "-D", port, "-p", port, "-k", folder, *TUNING)
-        stack.callback(server.wait)
-        stack.callback(server.send_signal, signal.SIGQUIT)
-        eventually(partial(succeeds, "pg_isready", "-h", folder, "-p", port))
+    """Start servers that hold the ledger, until `stack` closes."""
+    servers = Postgres(programs, folder, ports)
+    stack.callback(servers.kill)
+    servers.create()
     tables = TABLES.format(serial="bigserial", storage="WITH (fillfactor = 90)")
-    assert run(tables, FILL, FUNCTION, "VACUUM ANALYZE", "CHECKPOINT")
-    if ports[1:]:
-        quorum = "ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'"
-        assert run(quorum, "SELECT pg_reload_conf()")
-        count = "SELECT 1 / (count(*) = 2)::int FROM pg_stat_replication WHERE sync_state='quorum'"
-        eventually(partial(run, count))
+    assert servers.run(tables, FILL, FUNCTION, "VACUUM ANALYZE", "CHECKPOINT")
 
 
 class InPostgres:
@@ -96,7 +59,7 @@ class InPostgres:
     async def open(self, folder, port, ports):
         import asyncpg
 
-        connect = partial(asyncpg.connect, host=folder, port=port, user="bench")
+        connect = partial(asyncpg.connect, host=folder, port=port, user=USER)
         self._free = [await connect(database="postgres") for _ in range(CONNECTIONS_MAX)]
         self.transfer = partial(self._ask, "fetchval", "SELECT transfer($1, $2, $3)")
         self.statement = partial(self._ask, "fetch", STATEMENT)
