@@ -127,5 +127,6 @@ class Checked(Codec):
 def shaped_like(value: Any, items: list[Any]) -> Any:
     """Lowered items as a tuple if the value is one, and in order if it is a set."""
     if isinstance(value, (set, frozenset)):
-        items.sort(key=rank)
+        is_natural = set(map(type, items)) in ({str}, {int})  # `rank` would give the same order
+        items.sort(key=None if is_natural else rank)
     return tuple(items) if isinstance(value, tuple) else items

@@ -21,7 +21,7 @@ cdef class Choice(Codec):
     cpdef bint fits(self, value) except -1
     @cython.locals(record=RecordCodec)
     cdef write(self, value, Writer out, Purpose purpose)
-    @cython.locals(record=RecordCodec)
+    @cython.locals(codec=Codec, record=RecordCodec)
     cdef read(self, Reader source, Purpose purpose)
     cdef dict _record_heads(self)
     cdef _tagged(self, Codec codec, data, value)

@@ -92,13 +92,24 @@ class Choice(Codec):
         return self._tagged(codec, codec.lower(value, purpose), None)
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        if (value is None or type(value) is list) and not self.tags:
+            self.member(value).write(value, out, purpose)
+            return
         record = self._classes.get(type(value))
-        if record is None or not record.write_regular(
-            self._record_heads()[record], value, out, purpose
-        ):
-            Codec.write(self, value, out, purpose)
+        if record is not None:
+            head = self._record_heads()[record]
+            if record.write_regular(head, value, out, purpose):
+                return
+        Codec.write(self, value, out, purpose)
 
     def read(self, source: Reader, purpose: Purpose) -> Any:
+        if len(self._arrays) == 1:
+            start = source.position
+            is_array = source.begin_array() >= 0
+            source.rewind(start)
+            if is_array:
+                codec = self._arrays[0]
+                return codec.read(source, purpose)
         for record, head in self._record_heads().items():
             value = record.read_regular(head, source, purpose)
             if value is not None:
