@@ -25,7 +25,7 @@ cdef extern from "entry_bytes.h":
 
 cdef extern from "msgpack_bytes.h":
     Py_ssize_t end_of_value(const unsigned char *data, Py_ssize_t at, Py_ssize_t size)
-    Py_ssize_t end_of_loggable(const unsigned char *data, Py_ssize_t at, Py_ssize_t size, int depth)
+    Py_ssize_t end_of_argument(const unsigned char *data, Py_ssize_t at, Py_ssize_t size)
     bint is_ascii(const unsigned char *data, Py_ssize_t size)
     bint is_decimal_text(const unsigned char *text, Py_ssize_t size)
 
@@ -37,7 +37,6 @@ cdef extern from "timestamps.h":
 
 cdef enum:
     FIRST_CAPACITY = 512  # the largest block that Python's own allocator serves
-    ARGUMENT_DEPTH_MAX = 16  # half of what the log takes, which leaves room for what surrounds it
 
 cdef object Decimal
 from decimal import Decimal
@@ -312,15 +311,16 @@ cpdef bytes pick(bytes encoded, tuple keys):
 
 
 cdef take_split(Reader source, int depth, wrap):
-    cdef Py_ssize_t start = source.position, count = source.begin_array(), end
-    if depth > 0 and count >= 0:
-        return [take_split(source, depth - 1, wrap) for _ in range(count)]
-    if depth == 0 and (count >= 0 or source.begin_map() >= 0):
-        end = end_of_loggable(source.data, start, source.size, ARGUMENT_DEPTH_MAX)
+    cdef Py_ssize_t start = source.position, count, end
+    if depth > 0:
+        count = source.begin_array()
+        if count >= 0:
+            return [take_split(source, depth - 1, wrap) for _ in range(count)]
+    else:
+        end = end_of_argument(source.data, start, source.size)
         if end >= 0:
             source.position = end
             return wrap(PyBytes_FromStringAndSize(<char *>source.data + start, end - start))
-    source.position = start
     return source.take()
 
 

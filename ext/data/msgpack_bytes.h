@@ -6,6 +6,9 @@
 
 #include "entry_bytes.h"
 
+/* Half of the depth that the log takes, which leaves room for the lists around an argument. */
+#define ARGUMENT_DEPTH_MAX 16
+
 /* For the leads 0xC0 to 0xDF: the bytes of the length that follows, and those of fixed size. */
 static const unsigned char LENGTH_BYTES[32] = {
     0, 0, 0, 0, 1, 2, 4, 1, 2, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4,
@@ -111,6 +114,13 @@ static Py_ssize_t end_of_loggable(const unsigned char *data, Py_ssize_t at, Py_s
         at = end_of_loggable(data, at, size, depth - 1);
     }
     return at;
+}
+
+/* The same for a call's argument that can stay packed, which only a container does. */
+static inline Py_ssize_t end_of_argument(const unsigned char *data, Py_ssize_t at, Py_ssize_t size)
+{
+    int is_container = at < size && ((data[at] & 0xE0) == 0x80 || (data[at] & 0xFC) == 0xDC);
+    return is_container ? end_of_loggable(data, at, size, ARGUMENT_DEPTH_MAX) : -1;
 }
 
 static inline Py_ssize_t skip_digits(const unsigned char **at)

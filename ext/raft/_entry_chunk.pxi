@@ -39,9 +39,10 @@ cdef inline bint find_text(In* source, Py_ssize_t* at, Py_ssize_t* size) noexcep
 cdef class ChunkItems:
     """Iterates over the items of a chunk.
 
-    Consecutive items with a str key, a str value, the type `text_code` and no deadline are returned
-    together as one dict, in which long values are raw. That covers most data, and avoids temporary
-    objects. Raises ProtocolError like `unpackb` when it reaches bad bytes.
+    Consecutive items with a str key, a str or bytes value, the type `text_code` and no deadline are
+    returned together as one dict, in which long texts are raw. That covers most strings and the
+    rows of machines, and avoids temporary objects. Raises ProtocolError like `unpackb` when it
+    reaches bad bytes.
     """
 
     cdef Py_buffer view
@@ -100,7 +101,7 @@ cdef class ChunkItems:
         raise StopIteration
 
     cdef bint add_text(self, dict texts) except -1:
-        """Take the next item if it is a text of `text_code` without a deadline."""
+        """Take the next item if it is a text or bytes of `text_code` without a deadline."""
         cdef In* source = &self.source
         cdef Py_ssize_t at = source.at + 1, key_at, key_size, packed_size, value_size
         if at >= source.size or source.data[at - 1] != 0x94:
@@ -117,10 +118,18 @@ cdef class ChunkItems:
         packed_size += at  # where it ends
         if packed_size >= source.size or source.data[packed_size] != 0xC0:
             return False
-        if not find_text(source, &at, &value_size) or at + value_size != packed_size:
+        cdef bint is_binary = 0xC4 <= source.data[at] <= 0xC6
+        cdef bint is_whole
+        if is_binary:
+            is_whole = find_bytes(source, &at, 0xC4, &value_size)
+        else:
+            is_whole = find_text(source, &at, &value_size)
+        if not is_whole or at + value_size != packed_size:
             return False
         key = word_text(<const char*> source.data + key_at, key_size)
-        if value_size < RAW_BYTES_MIN:
+        if is_binary:
+            texts[key] = PyBytes_FromStringAndSize(<const char*> source.data + at, value_size)
+        elif value_size < RAW_BYTES_MIN:
             texts[key] = word_text(<const char*> source.data + at, value_size)
         else:
             texts[key] = long_word(<const char*> source.data + at, value_size)

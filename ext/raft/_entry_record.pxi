@@ -209,12 +209,29 @@ cdef class CommandDecoder:
 
         With a filter, long values stay raw.
         """
+        return self.take_commands(count_max, value_filter, None)
+
+    def take_calls(self, Py_ssize_t count_max, wrap, /):
+        """The same, with `wrap` of their bytes in place of lists and dicts."""
+        return self.take_commands(count_max, None, wrap)
+
+    def skip(self, Py_ssize_t count, /):
+        """Move past some commands without decoding them."""
+        cdef Py_ssize_t end
+        for _ in range(count):
+            end = end_of_value(self.source.data, self.source.at, self.source.size)
+            if end < 0 or self.left == 0:
+                ends_early(self.source.at)
+            self.source.at = end
+            self.left -= 1
+
+    cdef list take_commands(self, Py_ssize_t count_max, ValueFilter value_filter, object wrap):
         cdef list commands = []
         cdef In* source = &self.source
         while self.left > 0 and len(commands) < count_max:
             if source.at == source.size:
                 raise ProtocolError(f"{self.left} commands less than were announced")
-            commands.append(take_command(source, value_filter))
+            commands.append(take_command(source, value_filter, wrap))
             self.left -= 1
         if self.left == 0 and source.at < source.size:
             raise ProtocolError("more commands than were announced")

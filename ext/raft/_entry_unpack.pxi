@@ -5,6 +5,11 @@
 # therefore stays proportional to the input, however it is nested.
 
 
+cdef extern from "msgpack_bytes.h":
+    Py_ssize_t end_of_value(const unsigned char* data, Py_ssize_t at, Py_ssize_t size)
+    Py_ssize_t end_of_argument(const unsigned char* data, Py_ssize_t at, Py_ssize_t size)
+
+
 cdef struct In:
     const unsigned char* data
     Py_ssize_t size
@@ -212,8 +217,17 @@ cdef object take_name(In* source):
     return take(source, 0)
 
 
-cdef tuple take_command(In* source, ValueFilter value_filter):
-    """One array [offset, word, ...] as (offset, [word, ...])."""
+cdef object take_argument(In* source, object wrap):
+    """The next value, or `wrap` of its bytes if it is a container; see `PackedArgument`."""
+    cdef Py_ssize_t start = source.at
+    cdef Py_ssize_t end = end_of_argument(source.data, start, source.size)
+    if end < 0:
+        return take(source, 0)
+    return wrap(take_bytes(source, end - start, start))
+
+
+cdef tuple take_command(In* source, ValueFilter value_filter, object wrap):
+    """One array [offset, word, ...] as (offset, [word, ...]). `wrap` may be None."""
     cdef Py_ssize_t lead_at = source.at
     cdef Py_ssize_t count, number
     cdef int lead
@@ -242,7 +256,7 @@ cdef tuple take_command(In* source, ValueFilter value_filter):
     for number in range(count - 1):
         source.owed -= 1
         if number:
-            word = take(source, 0)
+            word = take(source, 0) if wrap is None else take_argument(source, wrap)
         else:
             word = take_name(source)
             if value_filter is not None:

@@ -59,8 +59,8 @@ class PartJoiner:
         return self._parts > 0
 
     def items(
-        self, chunk: Iterable[list[Any] | dict[str, str]]
-    ) -> Iterator[Item | dict[str, str] | None]:
+        self, chunk: Iterable[list[Any] | dict[str, Any]]
+    ) -> Iterator[Item | dict[str, Any] | None]:
         """Yield the items that this chunk completes, and None where the caller may pause.
 
         Dicts of strings are passed through. Raises like `add`, or ProtocolError for a malformed

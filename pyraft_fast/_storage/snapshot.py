@@ -285,10 +285,10 @@ def read_items(path: str, disk: Disk = OS_DISK) -> Iterator[Item]:
 
 def items_in_steps(
     path: str, text_code: int = -1, disk: Disk = OS_DISK, raw_depths: dict[int, int] | None = None
-) -> Iterator[Item | dict[str, str] | None]:
+) -> Iterator[Item | dict[str, Any] | None]:
     """Like `read_items`, but also yields None regularly so that the caller can pause.
 
-    Strings with the type code `text_code` and no deadline are yielded in bulk, as dicts.
+    Strings and bytes with the type code `text_code` and no deadline are yielded in bulk, as dicts.
     Long ones are raw there, and so are the texts at the depth that `raw_depths` gives for a type.
     """
     joiner = PartJoiner(raw_depths)

@@ -37,7 +37,7 @@ class Encoded:
 class PackedArgument:
     """A list or dict among a call's words, as its caller has packed it.
 
-    The bytes go into the log as they are. Only `unpack_words` makes one, after checking them.
+    The bytes go into the log as they are. They have passed `end_of_argument`, so it can hold them.
     """
 
     __slots__ = ("data",)

@@ -50,6 +50,7 @@ from pyraft_fast._server.writes.batches import Ops
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast._storage.snapshot import Item, Meta, items_in_steps, read_meta
 from pyraft_fast.errors import InvariantError, RaftException, check
+from pyraft_fast.protocol._plain import PackedArgument
 
 SIGNATURE_AT: Final = _entry.HEADER_SIZE + 1
 POSITION_BITS: Final = 20  # low bits of a random seed: the command's position in its entry
@@ -304,8 +305,8 @@ class Applier:
                 for position in range(done, done + count):
                     change_set.store(position)
             else:
-                source.take(done - decoded)
-                calls = source.take(count)
+                source.skip(done - decoded)
+                calls = source.take_calls(count, PackedArgument)
                 self.prefetch(calls, None)
                 answered = self._answer(calls, done, ops, 0, known, change_set)
                 check(answered == len(ops), "a command for each op", len(ops), count)

@@ -3,7 +3,7 @@
 Its results hold all that a node needs: each call's changes and answer, and the RAFT.ONCE number
 that it uses up. The changes stay in the order of their calls, since the change feed reports each,
 and a read between two calls of a pipeline must not see the second. Only a caller's own node decodes
-the commands.
+the commands, and even that leaves their lists and records packed.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ TEXT = 1  # the type code whose items are read in runs
 ITEMS = st.tuples(
     st.text(max_size=20) | st.binary(max_size=5),
     st.integers(0, 2),
-    st.text(max_size=40) | st.lists(st.text(), max_size=3),
+    st.text(max_size=40) | st.binary(max_size=300) | st.lists(st.text(), max_size=3),
     st.none() | st.none() | st.integers(0, 2**50),
 )
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 import pytest
 from msgspec.msgpack import Ext, decode, encode
 
-from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._entry import KIND_COMMANDS, CommandDecoder, packb, seal, unpackb
 from pyraft_fast._native._msgpack import is_decimal, new_reader, new_writer, pick, shared_length
 from pyraft_fast.protocol._plain import PackedArgument, pack_plain, unpack_plain, unpack_words
 
@@ -66,6 +66,14 @@ def test_an_argument_stays_packed_unless_the_log_has_to_judge_it(odd):
     assert type(packed) is PackedArgument
     assert decoded == [odd]
     assert packb([name, packed]) == packb(["add", usual])
+
+
+def test_a_node_finds_its_own_calls_without_decoding_their_arguments():
+    payload = b"".join(packb([0, "add", number, [{"n": number}]]) for number in range(3))
+    source = CommandDecoder(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, 3, payload))
+    source.skip(2)
+    [(_, [name, number, lines])] = source.take_calls(1, PackedArgument)
+    assert (name, number, lines.data) == ("add", 2, packb([{"n": 2}]))
 
 
 def test_no_bytes_of_a_caller_make_a_log_entry_unreadable():
