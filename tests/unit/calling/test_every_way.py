@@ -108,6 +108,10 @@ class Blog(Machine):
             self.wait(seconds)
         return self.jobs.pop(0)
 
+    @write(waits=True)
+    def take_for(self, users: list[User]) -> list[User]:
+        return [*users, User(self.take())]
+
     @read
     def queued(self) -> list[str]:
         return self.jobs
@@ -373,6 +377,19 @@ def test_a_call_waits_for_a_job_or_for_its_time(places, way):
         assert await blog.queued() == [], "other calls pass the one that waits"
         await blog.offer("job")
         assert await taking == "job"
+
+    run(places, way, Blog, test)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_call_keeps_its_records_while_it_waits(places, way):
+    async def test(blog):
+        taking = asyncio.ensure_future(blog.take_for([User("zoë")]))
+        await until(lambda: waiting_calls(places, way))
+        await blog.offer("job")
+        assert await taking == [User("zoë"), User("job")]
+        with pytest.raises(CommandError, match=r"not \[\{'age': 5\}\]"):
+            await blog.take_for([{"age": 5}])
 
     run(places, way, Blog, test)
 
