@@ -25,7 +25,6 @@ cdef extern from "Python.h":
 
 cdef extern from "word_text.h":
     object word_text(const char* data, Py_ssize_t size)
-    bint text_is_ascii(const char* data, Py_ssize_t size)
     bytes escaped_encode(object text)
     bint escaped_round_trips(object text)
     void use_huge_pages(const void* data, size_t size) noexcept
@@ -117,7 +116,7 @@ cdef RawText raw_text_in(object owner, const char* data, Py_ssize_t size):
 cdef object long_word(const char* data, Py_ssize_t size):
     """A copy of at least RAW_BYTES_MIN bytes: a str if they are ASCII, and otherwise raw."""
     cdef char* copy
-    if text_is_ascii(data, size):
+    if is_long_ascii(data, size):
         word = PyUnicode_New(size, 127)
         copy = <char*> PyUnicode_DATA(word)
     else:

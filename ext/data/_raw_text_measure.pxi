@@ -24,8 +24,15 @@ cdef extern from *:
 
     static inline int is_ascii_stretch(const char *p) {
         lanes all = {0};
-        for (int at = 0; at < MEASURED_BYTES; at += 16) all |= lanes_at(p + at);
+        for (int at = 0; at < MEASURED_BYTES; at += 32)
+            all |= lanes_at(p + at) | lanes_at(p + at + 16);
         return text_is_ascii((const char *)&all, 16);
+    }
+
+    static int is_long_ascii(const char *p, Py_ssize_t size) {
+        for (; size >= MEASURED_BYTES; p += MEASURED_BYTES, size -= MEASURED_BYTES)
+            if (!is_ascii_stretch(p)) return 0;
+        return text_is_ascii(p, size);
     }
 
     /* Counts MEASURED_BYTES positions, and reads three bytes further. True is -1 in a lane. */
@@ -70,4 +77,5 @@ cdef extern from *:
         return size - counts.merged;
     }
     """
+    bint is_long_ascii(const char* data, Py_ssize_t size) noexcept
     Py_ssize_t measure_text(const char* data, Py_ssize_t size, int* width) noexcept

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -98,12 +100,16 @@ def test_a_value_takes_its_size_however_it_arrives(client: redis.Redis, send: An
     assert client.hgetall(VALUE) == {VALUE: VALUE}
 
 
-def test_it_still_does_after_a_restart_from_a_snapshot(node: Node, client: redis.Redis) -> None:
+def store_in_each_type(client: redis.Redis) -> None:
     client.set("string", VALUE)
     client.rpush("list", VALUE)
     client.hset("hash", "f", VALUE)
     client.execute_command("hsetex", "expiring", "ex", 999, "fields", 1, "f", VALUE)
     client.xadd("stream", {"f": VALUE})
+
+
+def test_it_still_does_after_a_restart_from_a_snapshot(node: Node, client: redis.Redis) -> None:
+    store_in_each_type(client)
     dumps = {key: client.dump(key) for key in client.scan_iter()}
     client.save()
     node.stop()
@@ -124,6 +130,23 @@ def test_a_handler_gets_only_str(client: redis.Redis, name: str) -> None:
 def test_so_does_one_that_replaces_a_built_in_command(client: redis.Redis, send: Any) -> None:
     client.response_callbacks.clear()
     assert json.loads(send(client, "setnx", "k", VALUE)) == TEXT
+
+
+def test_an_rdb_file_has_its_bytes(node: Node, client: redis.Redis, tmp_path: Path) -> None:
+    store_in_each_type(client)
+    file = tmp_path / "dump.rdb"
+    subprocess.run(["redis-cli", "-p", str(node.port), "--rdb", file], check=True, timeout=30)
+    assert file.read_bytes().count(VALUE) == client.dbsize()
+
+
+def test_a_restricted_user_stores_it_through_a_script(node: Node, client: redis.Redis) -> None:
+    client.execute_command("acl", "setuser", "ann", "on", ">secret", "~list", "+@all")
+    with node.client(decode_responses=False, username="ann", password="secret") as ann:
+        scripted(ann, "rpush", "list", VALUE)
+        assert is_compact(client, "list")
+        assert scripted(ann, "lrange", "list", 0, -1) == [VALUE]
+        with pytest.raises(redis.exceptions.NoPermissionError):
+            ann.rpush("other", VALUE)
 
 
 def test_a_blocked_client_gets_it_and_leaves_the_rest_compact(client: redis.Redis) -> None:

@@ -111,7 +111,7 @@ class Budget:
     def note_write(self, words: list[Any]) -> None:
         """Note the bytes that a write may have added, which the weighing has to leave out."""
         for place in range(2, len(words)):
-            self._added_bytes += len(words[place])
+            self._added_bytes += weigh(words[place])
 
     def note_reply(self, reply: Any, size_bytes: int, is_write: bool) -> None:
         """Note a command's reply. That of a write may be data that no key holds any more."""

@@ -8,6 +8,7 @@ from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.data.costs import size_of
 from pyraft_fast._commands.lua.budget import Budget
 from pyraft_fast._commands.lua.script_run import ROWS, ScriptRow, ScriptRun
+from pyraft_fast._commands.lua.sizes import weigh
 from pyraft_fast._commands.lua.values import as_parsed, parse
 from pyraft_fast._commands.state.script_limits import base_steps, extra_steps_at_stop
 from pyraft_fast._commands.state.store import Context
@@ -48,7 +49,7 @@ class BudgetedRun(ScriptRun):
         self._budget = Budget(self._store, self.steps_max)
         for place in range(3, len(words)):
             word = words[place]
-            self._budget.add(1, len(word if type(word) is RawText else str(word)))
+            self._budget.add(1, weigh(word if type(word) is RawText else str(word)))
 
     def filter_values(self, words: list[Any]) -> None:
         """See `ReplyJournal`."""
@@ -102,10 +103,10 @@ class BudgetedRun(ScriptRun):
         if isinstance(reply, int) or reply is None:
             return as_parsed(reply, protocol, self._items_max)
         if isinstance(reply, str):
-            self._note_reply(reply, len(reply))
+            self._note_reply(reply, weigh(reply))
             return as_parsed(reply, protocol, self._items_max)
         if type(reply) is RawText:
-            self._note_reply(reply, len(reply))
+            self._note_reply(reply, weigh(reply))
             return reply
         bytes_max = self._reply_bytes_max
         encoded = encode_within(reply, protocol, bytes_max)

@@ -12,6 +12,8 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
+from pyraft_fast._native._keyspace import StringView
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._redaction import REDACTED
 from pyraft_fast._server.sharding.interface import ENTRY as GROUPS_ENTRY
 
@@ -81,6 +83,9 @@ def _beginning(word: Any, length_max: int) -> str:
         return f"{word[:length_max]!r}... ({len(word) - length_max} more bytes)"
     if isinstance(word, list) and len(word) > ITEMS_SHOWN:
         return f"{str(word[:ITEMS_SHOWN])[:length_max]}... ({len(word)} items)"
+    if type(word) is RawText and word.size > length_max:
+        start = StringView(word).part(0, length_max).decode("utf-8", "surrogateescape")
+        return f"{start}... ({word.size - length_max} more bytes)"
     text = str(word)
     if len(text) <= length_max:
         return text

@@ -25,6 +25,7 @@ from pyraft_fast._commands.state.databases import database_at, inside
 from pyraft_fast._commands.state.watches import Watch, WatchEntry
 from pyraft_fast._commands.words import arity_error, subcommand_error
 from pyraft_fast._limits import BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, MIB, TRANSACTION_STEPS_MAX
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._resp import begin_array, encode_into, encoded_reply
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_memory import WORD_BYTES
@@ -101,7 +102,7 @@ class Transaction(Origin):
             connection.reply(error)
         return True
 
-    def _add(self, row: BoundCommand, words: list[str]) -> None:
+    def _add(self, row: BoundCommand, words: list[Any]) -> None:
         if row.unwrap is not None and row.name == ONCE:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
         if row.has_subcommands:
@@ -111,7 +112,7 @@ class Transaction(Origin):
             self._has_data_commands_only = False
         size = 0
         for word in words:
-            size += len(word)
+            size += len(word) if type(word) is str else _size_of(word)
         self._text_bytes += size
         nbytes = self.nbytes + size + WORD_BYTES * (len(words) + 2)  # the list and the pair too
         if self._text_bytes > COMMAND_BYTES_MAX or nbytes > bounds.transaction_memory_bytes_max:
@@ -341,6 +342,10 @@ def _exec_row(read_count: int) -> BoundCommand:
 
 def _run_reads(host: object, words: ExecWords) -> object:
     return words.transaction.run_reads(host)
+
+
+def _size_of(word: Any) -> int:
+    return word.size if type(word) is RawText else len(word)
 
 
 def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:

@@ -40,6 +40,12 @@ def test_it_cannot_be_told_from_its_str(seed: int) -> None:
         assert RawText(data + b"a") not in (text(data + b"b"), RawText(data + b"b"), data + b"a")
 
 
+def test_one_byte_at_any_position_makes_a_long_text_raw() -> None:
+    for at in range(600):
+        word = "a" * at + "\udcff" + "a" * (599 - at)
+        assert type(unpackb(packb(word), 0)) is RawText
+
+
 def test_a_decoder_leaves_only_the_values_at_one_depth_raw() -> None:
     value = {BINARY: BINARY, "deeper": [BINARY], "short": "\udcff", "ascii": "a" * 999}
     for decoded in (unpackb(packb(value), 1), make_raw(dict(value), 1)):

@@ -5,9 +5,10 @@ from random import Random
 import pytest
 
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.codes import STREAM, freeze
 from pyraft_fast._commands.state.stream_codes import shift_times
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._server.sharding import chunks, edits
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.router import DirtyKeys
@@ -134,6 +135,31 @@ def test_a_key_is_copied_once_however_it_is_edited(groups):
         assert set(source.router.touched.keys) <= {"{a}none", "{a}out"}, line
     finish(source, target)
     assert contents(target) == contents(source, AHEAD_MS)
+
+
+@pytest.mark.parametrize("count", [10, 60], ids=["whole", "in pieces"])
+def test_binary_values_move_and_stay_raw(groups, count):
+    source, target = groups
+    source.store.agree(Agreement(LEVEL))  # its scripts pass raw words
+    value = "string.rep(string.char(255),3000)"
+    calls = {"L": "'rpush',KEYS[1]", "H": "'hset',KEYS[1],ARGV[1]", "X": "'xadd',KEYS[1],'*','f'"}
+
+    def add(number):
+        for key, call in calls.items():
+            source.run(f"eval redis.call({call},{value}) 1 {{a}}{key} {number}")
+
+    for number in range(count):
+        add(number)
+    source.router.touched.meets_busy_keys = True
+    while send(source, target):
+        pass
+    add(count)
+    source.run("lmove {a}L {a}L left right")
+    assert not source.router.touched.keys, "no key has to be copied again"
+    finish(source, target)
+    assert contents(target) == contents(source, AHEAD_MS)
+    for group in groups:
+        assert type(group.store.find("{a}L")[0]) is type(group.store.find("{a}H")["0"]) is RawText
 
 
 def test_a_copy_outlives_its_deadline_while_the_extension_is_on_its_way(groups):
