@@ -102,7 +102,7 @@ class Reach:
         A variable counts by what the source assigns to it, since its value may differ from node to
         node. The node itself does not count, because its id and address may stand there.
         """
-        value = getattr(sys.modules.get(module), "__dict__", {}).get(name)
+        value = bare(getattr(sys.modules.get(module), "__dict__", {}).get(name))
         expressions = self._assigned(module, name, IMPORTS_MAX)
         if not expressions:
             self.add_value(value, name)

@@ -180,12 +180,8 @@ class CommandSpec:
     def entry(self) -> list[Any]:
         """Its entry in a handler table, where 0 sets no limit."""
         flags = "a" if self.local else "we" if self.logged else "r"
-        return [
-            _FOR_PROGRAMS.get(self.function, self.function),
-            flags,
-            self.least,
-            max(0, self.most),
-        ]
+        function = _FOR_PROGRAMS.get(self.function, self.function)
+        return [function, flags, self.least, max(0, self.most)]
 
     @property
     def is_built_in(self) -> bool:

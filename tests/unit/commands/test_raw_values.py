@@ -303,3 +303,15 @@ def test_a_table_entry_has_the_fingerprints_of_its_function(name: str) -> None:
     for code_of in (fingerprint, reach_of):
         assert code_of(spec.entry[0]) == code_of(spec.function)
         assert code_of(around(spec.entry[0])) == code_of(around(spec.function))
+
+
+ORIGINAL = SPECS["blpop"].function
+
+
+def test_so_does_one_in_a_global_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+    def handler(node: Any, words: Any) -> object:
+        return ORIGINAL(node, words)
+
+    before = reach_of(handler)
+    monkeypatch.setitem(globals(), "ORIGINAL", SPECS["blpop"].entry[0])
+    assert reach_of(handler) == before
