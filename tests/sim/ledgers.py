@@ -17,7 +17,9 @@ from msgspec.msgpack import decode
 
 from pyraft_fast import Index, Machine, Stored, Table, read, write
 from pyraft_fast._commands.envelope import session_name, unwrap_answer, wrap_answer
+from pyraft_fast._commands.words import raw
 from pyraft_fast.errors import RaftException
+from pyraft_fast.protocol._plain import pack_plain, unpack_plain
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import LOST, is_doubtful, is_refused
 from tests.sim.loop import running_process
@@ -31,6 +33,17 @@ class Booking:
     drawn: str
     at: float
     visits: int = 0
+
+
+@dataclass
+class Guest:
+    name: str
+
+
+@dataclass
+class Ticket:
+    number: int
+    drawn: str
 
 
 class Overdrawn(RaftException):
@@ -64,6 +77,10 @@ class Ledger(Machine):
     @write
     def book(self, name: str) -> list[Any]:
         return self._book(name, Booking)
+
+    @write
+    def invite(self, guest: Guest) -> Ticket:
+        return Ticket(*self.book(guest.name))
 
     @write
     def fail(self, name: str) -> None:
@@ -135,7 +152,7 @@ class Ledgers(Kind):
         self.ends: dict[str, int] = {}
         self.jobs: list[str] = []
         self._other, self._taker = Client(self.lines), Client(self.lines)
-        for way in (self._alone, self._pipelined, self._retried, self._with_keys):
+        for way in (self._alone, self._pipelined, self._retried, self._with_keys, self._packed):
             self.spawn(self._repeat(way, 0.05))
         self.spawn(self._repeat(self._renew, LIFETIME_SECONDS))
         self.spawn(self._repeat(self._work, 0.1))
@@ -159,6 +176,18 @@ class Ledgers(Kind):
         sent = self.simulation.world.now
         if type(total := await client.ask("ledger.total")) is int:
             self.totals.append((sent, self.simulation.world.now, total))
+
+    async def _packed(self, client: Client) -> None:
+        """Call as a Python client does, whose records stay bytes on their way."""
+        line, name = await client.dial(), self.next_name()
+
+        async def invite() -> Any:
+            answer = await line.send("ledger.invite@1", pack_plain([{"name": name}]))
+            return [*unpack_plain(raw(answer)).values()] if type(answer) is str else answer
+
+        if await line.send("client", "setinfo", "calls", "packed") == "OK":
+            await self._note(name, invite())
+        client.leave()
 
     async def _pipelined(self, client: Client) -> None:
         line, names = await client.dial(), [self.next_name() for _ in range(4)]
