@@ -13,6 +13,7 @@ program created itself, is truthy like any exception, because much code relies o
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from types import MemberDescriptorType, TracebackType
@@ -186,6 +187,12 @@ def failure_of_handler(name: str, cause: BaseException, has_changes: bool = Fals
     failure = HandlerError(text + _KEPT_CHANGES if has_changes else text)
     failure.__cause__ = cause
     return failure
+
+
+def read_failure(message: str) -> tuple[str, str] | None:
+    """The class's name and the text of the exception in such a message, or None for another."""
+    found = re.fullmatch(r"handler '[^']*' failed: (\w+): (.*)", message)
+    return None if found is None else (found[1], found[2])
 
 
 def add_origin(error: RaftException) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Iterable, Mapping
 from functools import partial
@@ -18,14 +17,13 @@ from pyraft_fast.errors import (
     ReplyError,
     add_origin,
     blend,
+    read_failure,
 )
 from pyraft_fast.machines._execution.raised import unpack_object
 from pyraft_fast.protocol._failures import Details, imported_class, read_details, subclasses_of
 from pyraft_fast.protocol._failures import RemoteTraceback as RemoteTraceback
 
 Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are not RaftExceptions
-# As `BoundCommand.failure` puts it.
-FAILED: Final = re.compile(r"handler '[^']*' failed: (\w+): (.*)")
 
 
 class HandlerFailed(HandlerError, CommandError):
@@ -85,12 +83,13 @@ def failure_of(
         kind = next((one for one in kinds if getattr(one, "code", "") == reply.code), None)
     if kind is None:
         return ReplyError(str(reply))
-    failed = FAILED.fullmatch(message) if kind is CommandError else None
+    failed = read_failure(message) if kind is CommandError else None
     if failed is not None and details is None:  # only the name of the class is known
-        kinds = _classes([("builtins", failed[1])], known, module)
-        error = blend(failed_as, message, kinds, [failed[2]], failed[2])
+        name, text = failed
+        kinds = _classes([("builtins", name)], known, module)
+        error = blend(failed_as, message, kinds, [text], text)
     elif details is not None and failed is not None:
-        text = failed[2] if details.text is None else details.text
+        text = failed[1] if details.text is None else details.text
         error = blend(failed_as, message, kinds, details.args, text)
     elif details is not None and kinds and not issubclass(kind, kinds[0]) and kind.code in OURS:
         error = blend(kind, message, kinds, details.args)  # the program's, with a code of ours
