@@ -47,7 +47,9 @@ def applier_of(
     host: Any = SimpleNamespace(store=Store(), data_lock=None)
     waiting: Any = SimpleNamespace(idle=proposer)
     reading: Any = SimpleNamespace(idle=gate)
-    rows: Any = SimpleNamespace(stopwatch=Stopwatch(), executor=None, command_stats={})
+    rows: Any = SimpleNamespace(
+        stopwatch=Stopwatch(), executor=None, command_stats={}, value_filter=None
+    )
     dirty: list[Any] = [object()] if answered else []
     system = System(monotonic=processor.monotonic, yield_cpu=processor.sched_yield)
     track = Track(mode, host.store)
