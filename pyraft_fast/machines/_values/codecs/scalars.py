@@ -176,7 +176,13 @@ class Scalar(Codec):
         if isinstance(value, Decimal):
             if value.is_nan() and not purpose.is_answer:
                 raise TypeError(DECIMAL_NAN)
-            return leaves.without_zeros(value) if purpose.is_key else value
+            if purpose.is_key:
+                return leaves.without_zeros(value)
+            is_for_python = purpose.has_zones and not purpose.is_stored
+            may_be_int = is_for_python and self._has_decimal and int in self._classes
+            if may_be_int and value.as_tuple().exponent == 0:
+                return f"{value}E+0"  # "100" would be read as an int; see `_lift_text`
+            return value
         if type(value) is time:
             leaves.check_time(value)
         return value

@@ -68,6 +68,11 @@ def test_an_everyday_value_comes_back_equal(kind: Any, value: Any) -> None:
     assert [way(kind, value) for way in WAYS] == [value] * 3
 
 
+@pytest.mark.parametrize("value", [Decimal(100), Decimal("-0"), Decimal("1.0"), 100], ids=repr)
+def test_a_whole_decimal_does_not_become_an_int(value: Any) -> None:
+    assert [repr(way(Decimal | int, value)) for way in WAYS] == [repr(value)] * 3
+
+
 @pytest.mark.parametrize("base", [str, float])
 def test_a_subclass_with_data_of_its_own_is_refused(base: type) -> None:
     value = subclass(base)(1)
