@@ -162,7 +162,7 @@ def test_the_child_loads_the_codecs_and_no_users_side(listener: socket.socket, l
     packages = {name.split(".")[1] for name in modules if "." in name}
     assert packages <= {"_ipc", "_limits", "_native", "_serialization", "errors"}
     extensions = {name.rpartition(".")[2] for name in modules if "._native." in name}
-    assert extensions <= {"_cython", "_entry", "_mailbox", "_ring", "_system"}
+    assert extensions <= {"_cython", "_entry", "_mailbox", "_raw_text", "_ring", "_system"}
 
 
 def test_a_package_imported_from_a_copied_tree_is_the_childs_too(tmp_path: Path) -> None:
