@@ -10,22 +10,41 @@ loop has changed nothing, so `CommandRun` runs it again with the loop, and warns
 
 from __future__ import annotations
 
+import sys
 import threading
-from asyncio import _get_running_loop, _set_running_loop
+from asyncio import _enter_task, _get_running_loop, _leave_task, _set_running_loop, current_task
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
 
+_hidden_tasks: Final[dict[int, Any]] = {}  # by the id of their loop, which runs in one thread
+
+
+def _set_loop_and_task(loop: Any) -> None:
+    """From Python 3.14 on, a thread has one current task, and no other can run while it is set."""
+    running = _get_running_loop()
+    if running is not None and (task := current_task(running)) is not None:
+        _leave_task(running, task)
+        _hidden_tasks[id(running)] = task
+    _set_running_loop(loop)
+    task = _hidden_tasks.pop(id(loop), None)
+    if task is not None:
+        _enter_task(loop, task)
+
+
+set_loop: Final = _set_loop_and_task if sys.version_info >= (3, 14) else _set_running_loop
+
+
 def with_loop(loop: Any, function: Callable[..., T], *arguments: Any) -> T:
     """Call a function as if this loop were running, or with None, as if no loop were."""
     running = _get_running_loop()
     try:
-        _set_running_loop(loop)
+        set_loop(loop)
         return function(*arguments)
     finally:
-        _set_running_loop(running)
+        set_loop(running)
 
 
 class HiddenLoop(threading.local):
@@ -35,10 +54,10 @@ class HiddenLoop(threading.local):
 
     def hide(self) -> None:
         self.loop = _get_running_loop()
-        _set_running_loop(None)
+        set_loop(None)
 
     def restore(self) -> None:
-        _set_running_loop(self.loop)
+        set_loop(self.loop)
         self.loop = None
 
 

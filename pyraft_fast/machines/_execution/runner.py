@@ -6,7 +6,7 @@ exception at any earlier point leaves the state untouched.
 
 from __future__ import annotations
 
-from asyncio import _get_running_loop, _set_running_loop
+from asyncio import _get_running_loop
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
+from pyraft_fast._commands.running_loop import set_loop
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.copies import Unshared, copied
@@ -163,7 +164,7 @@ class CommandRun:
         shown = (loop or running_loop.hidden.loop) if self._needs_loop else None
         try:
             if shown is not loop:
-                _set_running_loop(shown)
+                set_loop(shown)
             value = new_context().run(self._call_in_context, words)
         except BaseException:
             if self.transaction.rules.computes_writes:
@@ -172,7 +173,7 @@ class CommandRun:
             raise
         finally:
             if shown is not loop:
-                _set_running_loop(loop)
+                set_loop(loop)
         if not self.transaction.is_write:
             self._check_bindings(self.fields)
         waited = self.transaction.waited  # an `except` must not store half a write
