@@ -4,15 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import json
 import os
 import sys
+from pathlib import Path
 from typing import Any, Final
 
 # The file to which a node appends the paths of its program's modules, one per line.
 SOURCES_VARIABLE: Final = "PYRAFT_FAST_DEV_SOURCES"
 STOPPING_SUFFIX: Final = ".stopping"  # of a file next to it
+# Of a file with the sources' change times when the nodes started. Only a `dev` that reloads has it.
+STARTED_SUFFIX: Final = ".started"
 LIBRARY_FOLDERS: Final = tuple(os.path.dirname(path) + os.sep for path in (os.__file__, __file__))
 INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
+# For a log entry that has another outcome, and for one whose handler is gone.
+ACCEPT_ADVICE: Final = (
+    "To keep the data and accept the new results of the last calls, type a and Enter"
+)
+PUT_BACK_ADVICE: Final = "Put it back and save. You can remove it once the cluster is ready"
 
 
 def is_under_dev() -> bool:
@@ -23,6 +32,46 @@ def is_under_dev() -> bool:
 def is_stopping_all() -> bool:
     """Whether `dev` is stopping all nodes, so that each should wait for the others' last writes."""
     return is_under_dev() and os.path.exists(os.environ[SOURCES_VARIABLE] + STOPPING_SUFFIX)
+
+
+def is_program_outdated() -> bool:
+    """Whether `dev` is stopping this program, or is about to because a file has been saved."""
+    if not is_under_dev():
+        return False
+    try:
+        return is_stopping_all() or _has_saved_source(os.environ[SOURCES_VARIABLE])
+    except FileNotFoundError:  # reloading is off
+        return False
+
+
+def _has_saved_source(report: str) -> bool:
+    """The test of `SourceWatch`, whose next poll may come too late."""
+    started_ns, known = json.loads(Path(report + STARTED_SUFFIX).read_bytes())
+    if any(_changed_ns(path) != changed_ns for path, changed_ns in known.items()):
+        return True
+    reported = set(os.fsdecode(Path(report).read_bytes()).splitlines())
+    return any(_changed_ns(path) > started_ns for path in reported - known.keys())
+
+
+def _changed_ns(path: str) -> int:
+    try:
+        return os.stat(path).st_ctime_ns
+    except (OSError, ValueError):
+        return 0
+
+
+def remember(name: str, value: str) -> bool:
+    """Keep a value across reloads. Returns whether it replaces a different one."""
+    if not is_under_dev():
+        return False
+    path = Path(f"{os.environ[SOURCES_VARIABLE]}.{name}")
+    try:
+        before = path.read_text() if path.exists() else None
+        if before != value:
+            path.write_text(value)
+    except OSError:
+        return False
+    return before not in (None, value)
 
 
 def is_program_source(path: str) -> bool:

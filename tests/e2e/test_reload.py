@@ -54,6 +54,19 @@ NO_EARLY_SNAPSHOTS = """
 from pyraft_fast._server.snapshots import scheduler
 scheduler.CHEAP_SHARE = -1
 """
+SECOND_VERSION = """
+from pyraft_fast import converts
+First = Orders
+
+class Orders(First, version=2, since=1, earlier=[First]):
+    @converts("orders")
+    @staticmethod
+    def convert(old: str) -> str:
+        breakpoint()
+        return "lost"
+
+@raft.write_handler"""
+ACCEPT = "type a and Enter"
 READY = "The cluster is ready."
 WAITING = "Waiting for the next save."
 BY_ONE = "page, 1)"
@@ -204,7 +217,7 @@ def test_a_call_that_hung_runs_with_the_mended_handler(tmp_path: Path, nodes: in
 
 
 @pytest.mark.parametrize("nodes", [1, 3])
-def test_an_answered_call_never_runs_with_edited_code(tmp_path: Path, nodes: int) -> None:
+def test_an_answered_call_keeps_its_result_under_edited_code(tmp_path: Path, nodes: int) -> None:
     with Session(tmp_path, f"--nodes {nodes} orders.py") as dev:
         dev.expect(READY)
         dev.edit("import time", f"import time\n{NO_EARLY_SNAPSHOTS}")
@@ -217,12 +230,102 @@ def test_an_answered_call_never_runs_with_edited_code(tmp_path: Path, nodes: int
         dev.type("2 1" if nodes == 3 else "1")
         dev.expect("Killed node 1")
         dev.edit(BY_ONE, BY_THOUSAND)
-        dev.expect("Start the program that wrote the entry")
+        dev.expect(ACCEPT)
         dev.edit(BY_THOUSAND, BY_ONE)
         dev.expect(READY)
         dev.edit(BY_ONE, BY_THOUSAND)
         dev.expect(READY)
         assert dev.call("visit", "home", node=nodes) == 1001
+
+
+def hang_after_answered_calls(dev: Session) -> None:
+    """Leave two answered calls and a hanging one in the log, behind the newest snapshot."""
+    dev.expect(READY)
+    dev.call("visit", "saved")
+    dev.edit("import time", f"import time\n{NO_EARLY_SNAPSHOTS}")
+    dev.expect(READY)
+    assert [dev.call("visit", "home") for _ in range(2)] == [1, 2]
+    with pytest.raises(redis.TimeoutError):
+        dev.call("visit", "hang", timeout=0.1)
+    dev.expect("hanging")
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_fix_that_changes_no_answered_call_needs_no_consent(tmp_path: Path, nodes: int) -> None:
+    with Session(tmp_path, f"--nodes {nodes} orders.py") as dev:
+        hang_after_answered_calls(dev)
+        dev.edit("time.sleep(1000)", "pass")
+        dev.expect(READY)
+        for node in range(1, nodes + 1):
+            assert dev.call("mget", "home", "hang", node=node) == ["2", "1"]
+        assert ACCEPT not in dev.text()
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_key_accepts_a_fix_that_changes_answered_calls(tmp_path: Path, nodes: int) -> None:
+    with Session(tmp_path, f"--nodes {nodes} orders.py") as dev:
+        hang_after_answered_calls(dev)
+        dev.edit("time.sleep(1000)", "pass")
+        dev.edit(BY_ONE, BY_THOUSAND)
+        dev.expect(ACCEPT)
+        dev.type("a")
+        dev.expect(READY)
+        for node in range(1, nodes + 1):
+            assert dev.call("mget", "saved", "home", "hang", node=node) == ["1", "2000", "1000"]
+
+
+def test_an_edit_that_outcomes_cannot_show_needs_consent(tmp_path: Path) -> None:
+    in_place = "node.data.setdefault(page, [0] * 1000)[501] += 1"
+    with Session(tmp_path, "--nodes 1 orders.py") as dev:
+        dev.expect(READY)
+        dev.edit('return node.call("incrby", page, 1)', f"{in_place}; return node.data[page][501]")
+        dev.expect(READY)
+        dev.call("visit", "home")
+        dev.edit("import time", f"import time\n{NO_EARLY_SNAPSHOTS}")
+        dev.expect(READY)
+        dev.call("visit", "home")
+        dev.type("k")
+        dev.expect("Killed")
+        dev.edit("+= 1", "+= 10")
+        dev.expect("too large to compare")
+        dev.type("a")
+        dev.expect(READY)
+        assert dev.call("visit", "home") == 21
+
+
+def test_a_handler_that_the_log_needs_is_put_back(tmp_path: Path) -> None:
+    with Session(tmp_path, "--nodes 1 orders.py") as dev:
+        hang_after_answered_calls(dev)
+        dev.type("1")
+        dev.expect("Killed")
+        dev.edit("time.sleep(1000)", "pass")
+        dev.edit("handlers=[visit]", "handlers=[]")
+        dev.expect("Put it back and save")
+        dev.edit("handlers=[]", "handlers=[visit]")
+        dev.expect(READY)
+        dev.edit("handlers=[visit]", "handlers=[]")
+        dev.expect(READY)
+        assert dev.call("get", "home") == "2"
+
+
+@pytest.mark.parametrize("pause", ["rehearsal", "switch"])
+def test_a_converter_that_was_saved_since_does_not_commit(tmp_path: Path, pause: str) -> None:
+    with Session(tmp_path, "--nodes 1 orders.py") as dev:
+        dev.expect(READY)
+        dev.call("orders.add", "pen")
+        dev.edit("@raft.write_handler", SECOND_VERSION)
+        dev.expect("(Pdb) ")
+        if pause == "switch":
+            dev.type("c")
+            dev.expect("(Pdb) ")
+        dev.edit('breakpoint()\n        return "lost"', "return old.upper()")
+        dev.type("c")
+        dev.expect("Reloading")
+        dev.expect(READY)
+        assert dev.call("orders.all") == "PEN"
+        assert "edited migration" not in dev.text()
+        dev.edit("old.upper()", "old.title()")
+        dev.expect("its edited migration does not run")
 
 
 def test_an_edit_outside_a_handler_does_not_change_its_results(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ asks its operator if no node has them. A single node exits.
 
 A single node only warns if a plain handler may be the cause. Programs written for pyraft call
 `time.time()` in handlers, and must keep starting. Under `pyraft-fast dev` it exits all the same,
-since an edit is the likely cause.
+since an edit is the likely cause. There, edited handlers may replay the recorded entries.
 """
 
 from __future__ import annotations
@@ -88,6 +88,7 @@ class OutcomeLog:
         except OSError as error:
             self._warn_of_disk(error)
         self._previous_index = self.recorded_index
+        self._versions.set_comparing(is_under_dev() and snapshot_index < self.recorded_index)
 
     def _load(self, record: OutcomeRecord) -> None:
         since, index, term, machines, keys = record
@@ -101,6 +102,8 @@ class OutcomeLog:
     def skip_to(self, index: int) -> None:
         """The data are those of a snapshot of `index` now."""
         self._since = index
+        if index >= self.recorded_index:
+            self._versions.set_comparing(False)
 
     def check(self, index: int, term: int) -> None:
         """Compare the outcome of the entry that was just applied, or else record it.
@@ -115,6 +118,14 @@ class OutcomeLog:
             must_record = bool(machines or keys) if before is None else before != (machines, keys)
             if before is not None and must_record:
                 must_record = self._is_excused(index, before[0] != machines)
+            elif keys and self._may_hide_edit():
+                text = (
+                    f"in entry {index} of the log, an edited handler may have changed a value "
+                    "that is too large to compare"
+                )
+                self._stall_after(index, text)
+            if index == self.recorded_index:
+                self._versions.set_comparing(False)
         if must_record and self._files is not None:
             self.unwritten.append(self._files.encode(self._since, index, term, machines, keys))
         self._since = index
@@ -132,6 +143,19 @@ class OutcomeLog:
         is_covered = any(low < index <= high and term <= last for low, high, last in spans)
         return (0, 0) if is_covered else None
 
+    def _may_hide_edit(self) -> bool:
+        """An outcome covers only part of a large container that is changed in place."""
+        versions = self._versions
+        has_run_edits = not versions.accepted.keys().isdisjoint(versions.used)
+        if not has_run_edits or versions.may_accept or not is_under_dev():
+            return False
+        stores = self._host.store.databases.selectable()
+        return any(any(store.tracker.stored.unchecked.values()) for store in stores)
+
+    def _stall_after(self, index: int, text: str) -> None:
+        error = CannotApply(text, index, is_begun=True, is_applied=True, cure=CURE)
+        self._stall.after_entry = partial(_raise, error)
+
     def _is_excused(self, index: int, is_machine: bool) -> bool:
         """Warn of a different outcome that replaces the recorded one, or else stall."""
         names = sorted(set(self._outcome.log[::2]))[:NAMES_SHOWN]
@@ -141,8 +165,7 @@ class OutcomeLog:
         is_plain = self._outcome.has_handlers and not is_machine
         only_warns = is_plain and not (versions.has_others or is_under_dev())
         if not (versions.may_accept or only_warns):
-            error = CannotApply(text, index, is_begun=True, is_applied=True, cure=CURE)
-            self._stall.after_entry = partial(_raise, error)
+            self._stall_after(index, text)
             return False
         if what not in self._warned:
             self._warned.add(what)

@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol
 from pyraft_fast._commands.state.repairs import nothing_to_accept
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._development import is_under_dev
 from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.events import Events
@@ -27,7 +28,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.state import ShardState
-from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall, dev_advice
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast.errors import CommandError
@@ -141,12 +142,14 @@ class Reload:
             self._host.log_error(KEPT)
             self.allow_snapshot()
             self._goes_on, self._ask_at = True, 0.0
+        elif are_all_willing and is_under_dev():
+            return  # the chosen node is about to go on
         elif self._is_advice_due(error, is_majority):
             text = f"{error}, and no running node has the data. "
             if silent := set(self._voters) - stuck.keys():
                 text += f"First start {nodes(silent)}, if you can. "
-            text += error.cure
-            if best.rank:
+            text += dev_advice(best.rank > 0) if is_under_dev() else error.cure
+            if best.rank and not is_under_dev():
                 host, port = parse_address(best.address)
                 command = shlex.join(["redis-cli", "-h", host, "-p", str(port), "RAFT.ACCEPT"])
                 text += (

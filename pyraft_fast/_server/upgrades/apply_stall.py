@@ -22,7 +22,7 @@ from typing import Final
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
-from pyraft_fast._development import is_under_dev
+from pyraft_fast._development import ACCEPT_ADVICE, PUT_BACK_ADVICE, is_under_dev
 from pyraft_fast._native import _entry
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.programs import CannotApply, lacking
@@ -34,9 +34,12 @@ ALONE_SECONDS: Final = 5.0  # before a node without others gives up
 ACCEPT: Final = (
     "Or accept the new results in place of the acknowledged ones: start with --accept-changes"
 )
-
-
 UNSTATED: Final = Meaning(1, 0, False)
+
+
+def dev_advice(can_go_on: bool) -> str:
+    """The way out under `pyraft-fast dev`. The earlier program is none, since it may hang again."""
+    return ACCEPT_ADVICE if can_go_on else PUT_BACK_ADVICE
 
 
 def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Meaning]) -> None:
@@ -125,6 +128,11 @@ class ApplyStall:
                 self._versions.find_foreign()
             elif waited > ALONE_SECONDS or error.is_begun:
                 self.end()
-                self._state.fail(f"{error}. {error.cure}. {ACCEPT}", 1)
+                advice = f"{error.cure}. {ACCEPT}"
+                if is_under_dev():
+                    advice = dev_advice(
+                        error.is_applied or error.name in self._versions.mine.offers
+                    )
+                self._state.fail(f"{error}. {advice}", 1)
         elif waited > OTHERS_SECONDS or error.is_begun:
             self._find_data(error)

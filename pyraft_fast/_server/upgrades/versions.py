@@ -158,6 +158,7 @@ class Versions:
         self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
         self.accepts_changes = False  # run the log through changed code, whatever it does
         self.is_lenient = False  # the same in a cluster, until this node has caught up
+        self._is_comparing = False  # see `set_comparing`
         self.accepted: dict[str, Meaning] = {}  # commands that were accepted with changed code
         self._leads = False
         self.databases = COUNT_FIRST  # how many this node's settings ask for
@@ -189,6 +190,12 @@ class Versions:
     def may_accept(self) -> bool:
         """Whether the log may run with other results than it had before."""
         return self.is_lenient or (self.accepts_changes and not self.peers.members)
+
+    def set_comparing(self, is_comparing: bool) -> None:
+        """Let edited handlers run the log, for as long as another outcome would stall the node."""
+        if is_comparing != self._is_comparing:
+            self._is_comparing = is_comparing
+            self.find_foreign()
 
     def begin(self, cluster: int) -> None:
         """Consensus has opened the files of this cluster."""
@@ -268,11 +275,15 @@ class Versions:
     def _find(self, key: str, meaning: Meaning) -> Function | None:
         """The function for the agreed version of a command, or None."""
         function = self._functions.find(key, meaning) if self._fits(key, meaning) else None
-        if function is None and self.may_accept:
+        if function is None and (self.may_accept or self._is_compared(key)):
             function = self._functions.newest(key)
             if function is not None:
                 self.accepted[key] = meaning
         return function
+
+    def _is_compared(self, key: str) -> bool:
+        has_outcomes = self._is_comparing and self.host.store.outcome.is_on
+        return has_outcomes and not self.machines.machine_of(key)
 
     # Others
 

@@ -75,8 +75,9 @@ class DevMember:
         flags += ["--dir", self._folder]
         if others := [f"{n}/{HOST}:{at}" for n, at in enumerate(ports, 1) if n != number]:
             flags += ["-e", ",".join(others)]
-        self._command = command_of(words, flags, number)
-        self._environment = {**os.environ, "NODE": shlex.join(flags), "PYTHONUNBUFFERED": "1"}
+        self._words = words
+        self._flags = flags
+        self._environment = {**os.environ, "PYTHONUNBUFFERED": "1"}
         self._environment[SOURCES_VARIABLE] = str(report)
         self._stopping_mark = Path(f"{report}{STOPPING_SUFFIX}")
         self._may_debug = len(ports) == 1
@@ -86,14 +87,16 @@ class DevMember:
         self.output = -1  # the pipe with its standard output and error, while that is open
         self._unfinished = b""  # the start of a line
 
-    def start(self) -> None:
+    def start(self, *extra_flags: str) -> None:
         """Start the process. Raises StartError."""
+        flags = [*self._flags, *extra_flags]
+        command = command_of(self._words, flags, self.number)
         self._stopping_mark.unlink(missing_ok=True)
         reading, writing = os.pipe()
         try:
             self.process = subprocess.Popen(
-                self._command,
-                env=self._environment,
+                command,
+                env={**self._environment, "NODE": shlex.join(flags)},
                 bufsize=0,
                 stdin=subprocess.PIPE if self._may_debug else subprocess.DEVNULL,
                 stdout=writing,
@@ -103,7 +106,7 @@ class DevMember:
             )
         except OSError as error:
             os.close(reading)
-            raise StartError(f"cannot run {self._command[0]}: {error.strerror}") from None
+            raise StartError(f"cannot run {command[0]}: {error.strerror}") from None
         finally:
             os.close(writing)
         self._close_output()

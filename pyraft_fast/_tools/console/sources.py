@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import contextlib
 import glob
+import json
 import os
 import re
 import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pyraft_fast._development import is_program_source
+from pyraft_fast._development import STARTED_SUFFIX, is_program_source
 
 SETTLE_SECONDS: Final = 0.15  # without a change, before a save counts as complete
 # In a traceback, or in the parentheses of an ImportError.
@@ -62,6 +63,8 @@ class SourceWatch:
         self._read_bytes = 0
         # Files are stamped by a clock that lags behind `time.time_ns`.
         self._started_ns = _version_of(self._report).changed_ns
+        known = {str(path): version.changed_ns for path, version in self._versions.items()}
+        Path(f"{self._report}{STARTED_SUFFIX}").write_text(json.dumps([self._started_ns, known]))
 
     def poll(self) -> None:
         """Update `changed`."""

@@ -2,7 +2,7 @@
 
 A reload stops all nodes cleanly before it starts any. Their last snapshots cover the handlers'
 commands, so none needs to run again under the edited code. For nodes that were killed instead,
-see `ApplyStall.may_take_new_code`.
+see `Versions.set_comparing` and `ApplyStall.may_take_new_code`.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import signal
 import time
 from typing import Final
 
+from pyraft_fast._development import ACCEPT_ADVICE, PUT_BACK_ADVICE
 from pyraft_fast._tools.console.members import DevMember
 from pyraft_fast._tools.console.sources import SourceWatch
 from pyraft_fast._tools.console.terminal import Terminal
@@ -56,6 +57,7 @@ class Supervisor:
         self._phase = Phase.STARTING
         self._has_been_ready = False
         self._has_reloaded = False
+        self._has_advice = False  # a node has offered a way out, which needs `dev` to keep running
         self._hint_at = math.inf
         self._refused_at = math.inf
         self._stops = 0  # how often the user has asked us to stop
@@ -102,6 +104,8 @@ class Supervisor:
 
     def _show_output(self) -> None:
         for line in self._terminal.poll():
+            if ACCEPT_ADVICE in line or PUT_BACK_ADVICE in line:
+                self._has_advice = True
             if self._sources is not None and self._phase is not Phase.READY:
                 self._sources.add_named(line)
 
@@ -111,13 +115,16 @@ class Supervisor:
         first, *others = sorted(sources.changed)
         more = f" and {len(others)} more" if others else ""
         self._say(f"{first.name}{more} changed. Reloading ...")
+        self._restart_all()
+
+    def _restart_all(self, *extra_flags: str) -> None:
         self._has_reloaded = True
         self._terminal.set_quiet(True)
         self._stop_all()
         if not self._stops:
-            self._start_all()
+            self._start_all(*extra_flags)
 
-    def _start_all(self) -> None:
+    def _start_all(self, *extra_flags: str) -> None:
         self._phase = Phase.STARTING
         self._refused_at = math.inf
         self._hint_at = time.monotonic() + SLOW_START_SECONDS
@@ -125,7 +132,7 @@ class Supervisor:
         if self._sources is not None:
             self._sources.begin()
         for member in self._members:
-            member.start()
+            member.start(*extra_flags)
 
     def _stop_all(self) -> None:
         """Let the nodes stop cleanly, unless they hang or the user insists."""
@@ -201,7 +208,7 @@ class Supervisor:
     def _fail_start(self, member: DevMember, status: int) -> None:
         hint = "see its lines above" if status else "does the program call node.run()?"
         reason = f"node {member.number} {_how(status)} while starting; {hint}"
-        if not (self._has_been_ready or self._has_reloaded):
+        if not (self._has_been_ready or self._has_reloaded or self._has_advice):
             raise StartError(reason)
         self._stop_all()
         self._phase = Phase.FAILED
@@ -234,6 +241,9 @@ class Supervisor:
                 self._toggle(member)
             if not stopped:
                 self._say("All nodes are running.")
+        elif key == "a":  # a stalled node offers it
+            self._say("Restarting the nodes to accept the new results ...")
+            self._restart_all("--accept-changes")
         elif key == "e":
             self._start_over()
         elif key == "q":

@@ -31,6 +31,7 @@ from urllib.parse import quote
 
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
+from pyraft_fast._development import is_program_outdated, remember
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.catalog import CatalogEntry
@@ -117,6 +118,8 @@ class MigrationDriver:
         lineage = self._lineage
         loop = self._cluster.loop
         while (job := self._due()) is not None:
+            if is_program_outdated():
+                return
             began = loop.time()
             self._serial = lineage.entry.serial
             try:
@@ -130,6 +133,17 @@ class MigrationDriver:
                 return
             finally:
                 self._step = 0
+        release = lineage.newest
+        if lineage.entry.version == release.version and self._remember_code(release):
+            self._cluster.host.log_warn(
+                f"{lineage.name} has version {release.version} already, so its edited migration "
+                f"does not run; to convert the data again, write version {release.version + 1}"
+            )
+
+    def _remember_code(self, release: Release) -> bool:
+        """Returns whether the migration has been edited under `dev` since the previous call."""
+        codes = release.migration_codes
+        return bool(codes) and remember(f"{self._lineage.name}-v{release.version}", str(codes))
 
     def _due(self) -> Job | None:
         lineage = self._lineage
@@ -260,7 +274,7 @@ class MigrationDriver:
         lineage = self._lineage
         loop = self._cluster.loop
         own = [step, *arguments]
-        if lineage.entry.serial != self._serial:
+        if lineage.entry.serial != self._serial or is_program_outdated():
             raise TryAgain
         self._cluster.propose(step_words(lineage, name, *own))
         lost_at = loop.time() + LOST_SECONDS
@@ -403,6 +417,7 @@ class MigrationDriver:
         lineage = self._lineage
         if not self.is_shared(release):
             raise TryAgain
+        self._remember_code(release)
         self.is_switching = True
         try:
             yield from self._submit(name, *step)

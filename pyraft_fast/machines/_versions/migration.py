@@ -12,6 +12,7 @@ from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._development import is_program_outdated
 from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError, TryAgain, text_of
 from pyraft_fast.machines._classes.machine import NothingYet, unclaimed_fields
@@ -297,6 +298,9 @@ class Migration:
             self._check_losses()  # every time: a table may have been empty at the rehearsal
             self._check_timers()
             if commits:
+                # On the stage, a debugger may have held the switch since it was proposed.
+                if transaction.captured is not None and is_program_outdated():
+                    raise TryAgain("the program is about to be reloaded")
                 transaction.commit()
                 is_done = transaction.captured is None
         finally:

@@ -287,11 +287,16 @@ class Release:
         return f"{MIGRATE} {kind.machine_name} {self.version} {outline:08x}"
 
     @cached_property
-    def code(self) -> int:
-        """A fingerprint of the schema and the migration's code."""
+    def migration_codes(self) -> list[int]:
+        """The fingerprints of the converters and of `migrate`."""
         codes = [fingerprint(step.function) for step in self.shape.steps.values()]
         codes += [fingerprint(self.shape.kind.migrate)] if self.has_migrate else []
-        return catalog.checksum([self.step_name, codes])
+        return codes
+
+    @cached_property
+    def code(self) -> int:
+        """A fingerprint of the schema and the migration's code."""
+        return catalog.checksum([self.step_name, self.migration_codes])
 
     @cached_property
     def types(self) -> dict[str, Any]:
