@@ -22,11 +22,12 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from pathlib import Path
 from types import CellType, FunctionType, ModuleType
-from typing import Any, Final, cast
+from typing import Any, Final, TypeGuard, TypeVar, cast
 
 from pyraft_fast._native._raw_text import TextReplies
 from pyraft_fast.errors import program_frames
 
+T = TypeVar("T")
 DEFINITIONS_MAX: Final = 500  # how many definitions we follow from one handler
 _OTHERS: Final = tuple(
     path
@@ -58,11 +59,26 @@ def fingerprint(function: Callable[..., object]) -> int:
             return 0
         total += zlib.crc32(serialized(tree).encode("utf-8", "surrogatepass"))
         for value in _named(one, tree):
-            if isinstance(value, ast.AST):
+            if is_instance(value, ast.AST):
                 total += zlib.crc32(serialized(value).encode("utf-8", "surrogatepass"))
-            elif isinstance(value, FunctionType | type) and is_program(value.__module__, home):
+            elif _is_definition(value) and is_program(value.__module__, home):
                 found.append(value)
     return total % (2**32 - 1) + 1
+
+
+def is_instance(value: object, kind: type[T]) -> TypeGuard[T]:
+    """Like `isinstance`, but false for a lazy object that cannot load, such as Django's settings.
+
+    Asking `type(value)` would change the fingerprints of code that uses a proxy for a function.
+    """
+    try:
+        return isinstance(value, kind)
+    except Exception:
+        return False
+
+
+def _is_definition(value: object) -> TypeGuard[FunctionType | type]:
+    return is_instance(value, FunctionType) or is_instance(value, type)
 
 
 def bare(value: Any) -> Any:
@@ -81,7 +97,7 @@ def unwrapped(function: object) -> list[FunctionType | type]:
         call = vars(type(function)).get("__call__")
         return [call] if isinstance(call, FunctionType) else []
     wrapped = [bare(cell.cell_contents) for cell in function.__closure__ or () if _is_filled(cell)]
-    return [function, *(value for value in wrapped if isinstance(value, FunctionType))]
+    return [function, *(value for value in wrapped if is_instance(value, FunctionType))]
 
 
 def _is_filled(cell: CellType) -> bool:
@@ -220,9 +236,16 @@ def _named(value: FunctionType | type, tree: ast.AST) -> Iterator[object]:
                 yield known.get(node.id)
         elif isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name):
             home = known.get(node.value.id)
-            if isinstance(home, ModuleType):
+            if is_instance(home, ModuleType):
                 constant = _constants(home.__name__).get(node.attr) if _has_source(home) else None
-                yield getattr(home, node.attr, None) if constant is None else constant
+                yield _attribute(home, node.attr) if constant is None else constant
+
+
+def _attribute(module: ModuleType, name: str) -> object:
+    try:
+        return getattr(module, name)
+    except Exception:  # a module's `__getattr__` may raise anything
+        return None
 
 
 def _has_source(module: ModuleType) -> bool:

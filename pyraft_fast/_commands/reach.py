@@ -28,6 +28,7 @@ from pyraft_fast._commands.fingerprint import (
     bare,
     definitions,
     first_line,
+    is_instance,
     is_program,
     module_tree,
     package,
@@ -187,14 +188,14 @@ class Resolver(ast.NodeTransformer):
     def _module_of(self, node: ast.AST) -> str:
         """The program's module that an expression such as `shop.models` stands for, or ""."""
         value = self._value_of(node)
-        if isinstance(value, ModuleType) and self._reach.is_own(value.__name__):
+        if is_instance(value, ModuleType) and self._reach.is_own(value.__name__):
             return value.__name__
         return ""
 
     def _value_of(self, node: ast.AST) -> object:
         if isinstance(node, ast.Attribute):
             holder = self._value_of(node.value)
-            return vars(holder).get(node.attr) if isinstance(holder, ModuleType) else None
+            return vars(holder).get(node.attr) if is_instance(holder, ModuleType) else None
         if isinstance(node, ast.Name) and node.id not in self._locals:
             return self._scope.cells.get(node.id, self._globals.get(node.id))
         return None

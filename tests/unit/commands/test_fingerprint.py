@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.reach import reach_of
 
 PROGRAM = '''
 import os
@@ -102,6 +103,30 @@ def test_changed_code_has_another_fingerprint(
     for name in ("price", "other", "limited"):
         same = fingerprint(getattr(one, name)) == fingerprint(getattr(two, name))
         assert same == (name not in changed), name
+
+
+LAZY = """
+from django.utils.functional import SimpleLazyObject
+
+settings = SimpleLazyObject(lambda: 1 / 0)
+
+
+def make(enclosed):
+    def price(node, words):
+        return settings.FEE + settings.TAX.rate + enclosed.FEE
+    return price
+"""
+
+
+@pytest.mark.parametrize("compute", [fingerprint, reach_of])
+def test_it_does_not_matter_whether_a_lazy_object_can_load(
+    load: Callable[[str], Any], compute: Callable[..., int]
+) -> None:
+    pytest.importorskip("django")
+    program = load(LAZY)
+    unloaded = compute(program.make(program.settings))
+    program.settings._wrapped = object()
+    assert unloaded == compute(program.make(program.settings)) != 0
 
 
 def test_the_names_of_functions_do_not_count(load: Callable[[str], Any]) -> None:
