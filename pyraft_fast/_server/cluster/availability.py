@@ -130,5 +130,5 @@ class Availability:
     def _set_current(self, is_current: bool) -> None:
         if is_current != self.is_current:
             self.is_current = self._versions.is_current = is_current
-            self._loop.call_soon(self._versions.consider)
+            self._loop.call_soon(self._versions.currency_changed)
             self._owner.currency_changed()

@@ -383,6 +383,12 @@ class Versions:
         self._look_again()
         self._follow_up()
 
+    def currency_changed(self) -> None:
+        """React to `is_current`. A probe must not pass before a misfit with the data is known."""
+        if self.is_current:
+            self._look_again()
+        self.consider()
+
     def _look_again(self) -> None:
         """The log may have filled a field that a class cannot read. Half a snapshot is no proof."""
         if self.mine.machines and not self.owner.is_loading():

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast import Machine, write
 from pyraft_fast._server.shard import turn
 from pyraft_fast._tools.console.status import add_problems, summarize
 from pyraft_fast.errors import TryAgain
@@ -26,6 +27,30 @@ def test_a_rolling_restart_costs_the_other_nodes_no_error_and_no_election(cluste
             cluster.wait_ready(cluster.restart(node))
         assert load.errors == []
         assert load.longest_gap_seconds < HANDOVER_SECONDS
+
+
+class Shop(Machine):
+    last: int = 0
+
+    @write
+    def buy(self) -> None:
+        self.last += 1
+
+
+class RenamedShop(Machine, name="shop"):
+    latest: int = 0
+
+    @write
+    def buy(self) -> None:
+        self.latest += 1
+
+
+def test_a_node_knows_that_its_program_does_not_fit_before_it_is_ready() -> None:
+    with Cluster(machines=[Shop]) as cluster:
+        cluster.client(cluster.leader()).call("shop.buy")
+        node = cluster.restart(cluster.follower(), machines=[RenamedShop])
+        cluster.run_until(lambda: node.is_ready)
+        assert "last is stored, but no longer declared" in node.info["machines_refused"]
 
 
 def test_a_restarted_voter_is_ready_only_once_it_may_vote(cluster: Cluster) -> None:
