@@ -103,6 +103,7 @@ class Engine:
         self.remote: Callable[[], RemoteEngine | None] | None = None  # set while calls go elsewhere
         self.lock: Callable[[], int] | None = None  # set if the folder is already locked for us
         self.worker_port: WorkerPort | None = None  # set if other workers may call
+        self.reloading = ""  # see `WebHost`
         self._spawn = spawn
         self._lock = threading.Lock()
         self._is_started = False

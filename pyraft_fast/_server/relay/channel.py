@@ -2,7 +2,8 @@
 
 From a client:
 
-    hello FILES TIME                  its `CodeStamp`; the node moves if that is newer code
+    hello FILES TIME [REQUEST]        its `CodeStamp`; the node moves if that is newer code.
+                                      With `dedicated`, also its `Request` for a new process
     catch_up ID                       answer once the node has every acknowledged write
     sync ID                           the same for the client's copy of the machines
     goodbye                           it stops; a dedicated node hangs up, or stops with its server
@@ -10,6 +11,7 @@ From a client:
 
 From the owner:
 
+    admission IS_ADMITTED             answers a REQUEST; if false, wait for the next owner
     answer ID ERROR                   the request is done, unless there is an error line
     status INFO                        the node's role and members
     begin, items, history, loaded     a new copy of the machines; see `journal`

@@ -8,11 +8,20 @@ import stat
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from functools import wraps
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
 LOADED_FILES_MAX: Final = 50_000  # further ones are not watched
+# These raise no audit event.
+EXISTENCE_TESTS: Final = (
+    (os.path, "exists"),
+    (os.path, "isfile"),
+    (Path, "exists"),
+    (Path, "is_file"),
+)
 
 
 class CodeStamp(NamedTuple):
@@ -60,7 +69,8 @@ def _version_of(path: str) -> str:
 class LoadedFiles:
     """The modules that this process runs from now on, and the files that it reads while importing.
 
-    Files that it also writes, such as logs and caches, do not count.
+    Modules and files that it looks for in vain count too. Files that it also writes, such as logs
+    and caches, do not.
     """
 
     def __init__(self) -> None:
@@ -76,6 +86,34 @@ class LoadedFiles:
                 self._on_open(arguments[0], arguments[2])
 
         sys.addaudithook(on_event)
+        sys.meta_path.append(self)
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> None:
+        """Note the places of a missing module. Python asks us after its own finders."""
+        for folder in sys.path if path is None else path:
+            stem = os.path.join(str(folder), name.rpartition(".")[2])
+            self._add(f"{stem}.py")
+            self._add(os.path.join(stem, "__init__.py"))
+
+    @contextlib.contextmanager
+    def noting_searches(self) -> Iterator[None]:
+        """Note the files that this block finds missing, such as an optional `.env`."""
+        with contextlib.ExitStack() as undo:
+            for holder, name in EXISTENCE_TESTS:
+                test = getattr(holder, name)
+                setattr(holder, name, self._noting(test))
+                undo.callback(setattr, holder, name, test)
+            yield
+
+    def _noting(self, test: Callable[..., bool]) -> Callable[..., bool]:
+        @wraps(test)
+        def noting(path: object, **options: object) -> bool:
+            exists = test(path, **options)
+            if not exists and self.importing_thread == threading.get_ident():
+                self._on_open(path, os.O_RDONLY)
+            return exists
+
+        return noting
 
     @contextlib.contextmanager
     def ignoring_reads(self) -> Iterator[None]:

@@ -5,6 +5,9 @@ random generators, and the locks of its threads.
 
 The worker passes on the folder's lock and the socket for the other workers. On a third descriptor
 it sends a `Request`, and gets one `Report`. Each is a line of JSON.
+
+A successor (see `succession`) gets only that descriptor. It reports when it has imported the
+program, and takes the lock once its predecessor hangs up.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from pyraft_fast._development import is_under_dev
@@ -37,21 +40,40 @@ SCRIPT: Final = (
 )
 
 
+class Interpreter(NamedTuple):
+    """A worker's way to run Python."""
+
+    command: list[str]
+    path: list[str]
+    environment: dict[str, str]
+    directory: str | None
+
+    @classmethod
+    def current(cls) -> Interpreter:
+        command = [interpreter(), *interpreter_flags()]
+        command += ["-O"] * sys.flags.optimize
+        command += [f"-W{option}" for option in sys.warnoptions]
+        return cls(command, [*map(str, sys.path)], dict(os.environ), _working_directory())
+
+
 class Request(NamedTuple):
     """What the new process needs to know."""
 
     program: Program
     code: CodeStamp  # the worker's
+    interpreter: Interpreter
     argv: list[str]
     folder: str
     nid: str
     server_pid: int
-    is_takeover: bool
+    worker_pid: int
+    is_takeover: bool = True
+    worker_variables: Sequence[str] = ()  # environment variables that differ from worker to worker
 
     @classmethod
-    def decode(cls, line: bytes) -> Request:
-        program, code, *others = json.loads(line)
-        return cls(Program(*program), CodeStamp(*code), *others)
+    def decode(cls, line: bytes | str) -> Request:
+        program, code, python, *others = json.loads(line)
+        return cls(Program(*program), CodeStamp(*code), Interpreter(*python), *others)
 
 
 class Outcome(enum.IntEnum):
@@ -61,6 +83,7 @@ class Outcome(enum.IntEnum):
     NOT_IMPORTABLE = 1
     CONFIG_ERROR = 2
     START_ERROR = 3
+    IMPORTED = 4
 
 
 ERRORS: Final[dict[Outcome, type[Exception]]] = {
@@ -86,14 +109,14 @@ def send_line(connection: socket.socket, message: Request | Report) -> None:
 class Launch:
     """A process that is starting its node. Newer code cannot replace it until this is closed.
 
-    Raises StartError.
+    `fds` are the lock and the socket, unless it is a successor. Raises StartError.
     """
 
-    def __init__(self, request: Request, lock_fd: int, listener: socket.socket) -> None:
+    def __init__(self, request: Request, fds: Sequence[int] = ()) -> None:
         self._socket, theirs = socket.socketpair()
         try:
             with theirs:
-                self._process = _execute([theirs.fileno(), lock_fd, listener.fileno()])
+                self._process = _execute(request.interpreter, [theirs.fileno(), *fds])
         except OSError as error:
             self.close()
             raise StartError(f"cannot start a process for the node: {error}") from None
@@ -102,7 +125,7 @@ class Launch:
         send_line(self._socket, request)
         self._socket.settimeout(POLL_SECONDS)
 
-    def wait_started(self, is_cancelled: Callable[[], bool]) -> bool:
+    def wait_for_report(self, is_cancelled: Callable[[], bool]) -> bool:
         """Returns False if the wait is cancelled. Raises one of `ERRORS` after the process ends."""
         line = b""
         while not line.endswith(b"\n"):
@@ -122,15 +145,15 @@ class Launch:
                 raise StartError("the node's process ended while it started")
             line += data
         report = Report(*json.loads(line))
-        if report.outcome != Outcome.STARTED:
+        if report.outcome in ERRORS:
             self._wait_ended()
             raise ERRORS[report.outcome](report.reason)
         return True
 
     def stop(self) -> None:
         """End the process, and wait for that."""
+        self._process.terminate()  # first, or a successor would take the hangup as its turn
         self.close()
-        self._process.terminate()
         self._wait_ended()
 
     def _wait_ended(self) -> None:
@@ -147,14 +170,22 @@ class Launch:
             self._socket.shutdown(socket.SHUT_RDWR)  # a forked worker may have a copy
 
 
-def _execute(fds: list[int]) -> subprocess.Popen[bytes]:
-    flags = interpreter_flags() + ["-O"] * sys.flags.optimize
-    flags += [f"-W{option}" for option in sys.warnoptions]
+def _working_directory() -> str | None:
+    try:
+        return os.getcwd()
+    except OSError:  # it was deleted
+        return None
+
+
+def _execute(python: Interpreter, fds: list[int]) -> subprocess.Popen[bytes]:
+    # A server that has changed its user may be in a directory that it cannot enter again.
+    directory = None if python.directory == _working_directory() else python.directory
     with contextlib.ExitStack() as lent:
         shared = [above_stdio(fd, lent) for fd in fds]
         return subprocess.Popen(
-            [interpreter(), *flags, "-c", SCRIPT, *map(str, shared)],
+            [*python.command, "-c", SCRIPT, *map(str, shared)],
             stdin=None if is_under_dev() else subprocess.DEVNULL,  # for a debugger
-            env={**os.environ, PATH_VARIABLE: os.pathsep.join(map(str, sys.path))},
+            cwd=directory,
+            env={**python.environment, PATH_VARIABLE: os.pathsep.join(python.path)},
             pass_fds=shared,
         )

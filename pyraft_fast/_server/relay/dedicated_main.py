@@ -3,8 +3,7 @@
 During the import, `start` only takes note, so that no command meets a half-imported module. If the
 import goes on to use the node, that starts at once, as it would in a worker.
 
-The process ends with the server. It also ends when a new worker has newer code, or connects after a
-file of the program has changed. That worker then starts another one.
+The process ends with the server, or when a reload replaces it; see `succession`.
 """
 
 from __future__ import annotations
@@ -26,13 +25,14 @@ from pyraft_fast._server.process import forks, importing
 from pyraft_fast._server.process.engine import RemoteEngine
 from pyraft_fast._server.process.signals import on_signals
 from pyraft_fast._server.relay import family
-from pyraft_fast._server.relay.code_stamp import CodeStamp, LoadedFiles
+from pyraft_fast._server.relay.code_stamp import LoadedFiles
 from pyraft_fast._server.relay.dedicated import POLL_SECONDS, Outcome, Report, Request, send_line
 from pyraft_fast._server.relay.greeter import Greeter
 from pyraft_fast._server.relay.program import NotImportable
 from pyraft_fast._server.relay.shared_node import Assignment, SharingHost
-from pyraft_fast._storage.lock import record_holder
-from pyraft_fast.errors import ConfigError
+from pyraft_fast._server.relay.succession import Succession
+from pyraft_fast._storage.lock import lock_folder, record_holder
+from pyraft_fast.errors import ConfigError, StartError
 
 IMPORT_SECONDS_MAX: Final = 60.0
 EXIT_SECONDS_MAX: Final = 3.0  # for the program's threads and `atexit` functions
@@ -47,12 +47,11 @@ LEFT_TO_SERVER: Final = (
 
 
 def main() -> NoReturn:
-    """Run with the three descriptors on the command line; see `dedicated`."""
+    """Run with the descriptors on the command line; see `dedicated`."""
     _set_signals()
-    launcher_fd, lock_fd, listener_fd = map(int, sys.argv[1:])
-    for fd in (launcher_fd, lock_fd, listener_fd):
+    launcher_fd, *fds = map(int, sys.argv[1:])
+    for fd in (launcher_fd, *fds):
         os.set_inheritable(fd, False)
-    record_holder(lock_fd)
     with socket.socket(fileno=launcher_fd) as launcher:
         with launcher.makefile("rb") as lines:
             line = lines.readline()
@@ -61,7 +60,7 @@ def main() -> NoReturn:
         request = Request.decode(line)
         sys.argv[:] = request.argv
         family.join_server(request.server_pid)
-        process = DedicatedProcess(request, launcher, lock_fd, socket.socket(fileno=listener_fd))
+        process = DedicatedProcess(request, launcher, fds)
         # gunicorn's master may be our parent, and would stop for the status 3 or 4.
         status = 0 if process.run() else 1
     timer = threading.Timer(EXIT_SECONDS_MAX, os._exit, [status])
@@ -79,20 +78,23 @@ def _set_signals() -> None:
 class DedicatedProcess:
     """Takes the node from the program's import to its end."""
 
-    def __init__(
-        self, request: Request, launcher: socket.socket, lock_fd: int, listener: socket.socket
-    ) -> None:
+    def __init__(self, request: Request, launcher: socket.socket, fds: list[int]) -> None:
         self._request = request
         self._launcher = launcher
-        self._lock_fd = lock_fd
-        self._listener = listener
-        self._greeter = Greeter(listener, request.server_pid, request.is_takeover)
+        self._fds = fds
+        self._lock_fd = -1
+        self._greeter: Greeter | None = None
+        if fds:
+            self._lock_fd, listener_fd = fds
+            record_holder(self._lock_fd)
+            listener = socket.socket(fileno=listener_fd)
+            self._greeter = Greeter(listener, request.server_pid, request.is_takeover)
         self._files = LoadedFiles()
         self._node: SharingHost | None = None  # once the program has called its `start`
         self._has_begun = False  # it is really starting, and owns the lock
         self._starts: dict[SharingHost, Callable[..., None]] = {}  # those that are postponed
         self._starting = threading.RLock()
-        self._is_replaced = threading.Event()
+        self._succession: Succession | None = None
         forks.watch(self)
 
     def run(self) -> bool:
@@ -111,13 +113,16 @@ class DedicatedProcess:
                 is_config = isinstance(error, ConfigError)
                 self._give_up(Outcome.CONFIG_ERROR if is_config else Outcome.START_ERROR, error)
                 return False
-            send_line(self._launcher, Report(Outcome.STARTED))
-            with contextlib.suppress(OSError):
-                self._launcher.recv(1)  # it hangs up once it has connected
+            self._report_and_wait(Outcome.STARTED)  # a worker hangs up once it has connected
             while not node.join(POLL_SECONDS):
-                if self._is_replaced.is_set():
-                    node.shutdown()
+                if self._succession is not None and self._succession.is_due.is_set():
+                    self._succession.hand_over(lambda: node.shutdown_flag, self._stop_node)
         return node.exit_status == 0
+
+    def _report_and_wait(self, outcome: Outcome) -> None:
+        send_line(self._launcher, Report(outcome))
+        with contextlib.suppress(OSError):
+            self._launcher.recv(1)
 
     def _give_up(self, outcome: Outcome, error: Exception) -> None:
         self._stop_node()
@@ -135,10 +140,11 @@ class DedicatedProcess:
         program = self._request.program
         importing.postpone_start = self._postpone
         try:
-            program.import_modules()
-            program.call_factory()
-            if self._node is None:
-                self._request_start(program.load_node())
+            with self._files.noting_searches():
+                program.import_modules()
+                program.call_factory()
+                if self._node is None:
+                    self._request_start(program.load_node())
         except NotImportable:
             raise
         except BaseException as error:
@@ -190,14 +196,24 @@ class DedicatedProcess:
                 start()
                 return
             self._has_begun = True
+            request = self._request
+            if self._lock_fd < 0:
+                self._report_and_wait(Outcome.IMPORTED)
+                if node.shutdown_flag:
+                    raise StartError("it was told to stop")
+                self._lock_fd = lock_folder(request.folder, request.nid)
+            self._succession = Succession(node, request, self._files)
             assignment = Assignment(
                 lock_fd=self._lock_fd,
-                is_takeover=self._request.is_takeover,
-                on_listening=self._greeter.close,
-                is_newer=partial(self._is_newer, node),
-                hand_over=self._is_replaced.set,
+                is_takeover=request.is_takeover,
+                on_listening=self._stop_greeting,
+                succession=self._succession,
             )
             start(assignment)
+
+    def _stop_greeting(self) -> None:
+        if self._greeter is not None:
+            self._greeter.close()
 
     def forked(self) -> None:
         """A child that the import forks, as for a pool, must not hold the lock or run the node."""
@@ -207,18 +223,9 @@ class DedicatedProcess:
             node.engine.remote = None
         self._starts.clear()
         if not self._has_begun:
-            forks.release([self._lock_fd, self._listener.fileno()])
+            forks.release(self._fds)
 
     # Ending
-
-    def _is_newer(self, node: SharingHost, worker: CodeStamp) -> bool:
-        if worker.replaces(self._request.code):
-            changed = "the code"
-        else:
-            changed = self._files.changed_for(worker)
-        if changed:
-            node.log_info(f"{changed} has changed, so a new process takes over the node")
-        return bool(changed)
 
     def _watch_server(self) -> NoReturn:
         """End this process with the server, wherever the main thread is."""

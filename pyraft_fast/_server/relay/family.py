@@ -43,6 +43,13 @@ def reloader_pid() -> int:
     return os.getppid() if is_reloaded else 0
 
 
+def must_start_quickly() -> bool:
+    """Whether this may be a worker of uvicorn, which gives up a reload if one takes 5 s."""
+    from multiprocessing import parent_process  # slow to import
+
+    return parent_process() is not None
+
+
 def join_server(pid: int) -> None:
     """Count this process and its forks as part of that server."""
     global _joined_pid

@@ -49,8 +49,9 @@ class WaitingClient(Channel):
         else:
             transport.abort()
 
-    def on_hello(self, files: dict[str, str], taken_at: float) -> None:
+    def on_hello(self, files: dict[str, str], taken_at: float, request: str = "") -> None:
         """The worker will repeat this to the owner."""
+        self.send(frame("admission", True))
 
     def on_catch_up(self, number: int) -> None:
         self.send(answer_frame(number, TryAgain("its process is importing the program")))

@@ -45,11 +45,17 @@ class LocalLink:
 class OwnerLink(Channel):
     """The connection to the owner. `closed` gets the fields of `ended`, or None."""
 
-    def __init__(self, mirror: Mirror, on_status: Callable[[dict[str, Any]], None]) -> None:
+    def __init__(
+        self,
+        mirror: Mirror,
+        on_status: Callable[[dict[str, Any]], None],
+        on_admission: Callable[[bool], None],
+    ) -> None:
         super().__init__()
         self.is_leaving = self.is_outdated = False
         self.closed = Future(("owner",))
         self.on_status = on_status
+        self.on_admission = on_admission
         self.on_begin, self.on_items = mirror.begin, mirror.add_items
         self.on_history, self.on_loaded = mirror.add_history, mirror.finish
         self.on_updates = mirror.update

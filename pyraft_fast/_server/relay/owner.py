@@ -12,20 +12,26 @@ from pyraft_fast._platform import peer_of
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp
+from pyraft_fast._server.relay.dedicated import Request
 from pyraft_fast._server.relay.family import is_trusted
 from pyraft_fast._server.relay.journal import Follower, Journal
 from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL
+from pyraft_fast._server.relay.succession import Succession
+from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 
 STATUS_SECONDS: Final = 0.2
 CLOSE_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
+REPLACING: Final = "a new process is importing the program, and will take over the node"
+NO_WORKERS: Final = "the web server has no workers; it may be reloading"
 
 
 class Owner:
     """Serves clients from now on. Relay loop only.
 
     `resign` stops the node in this process for good. `hand_over` leaves it to a client whose code
-    `is_newer`. With `is_takeover`, another process of this server has had the node before.
+    `is_newer`; a dedicated process has a `succession` for that. With `is_takeover`, another
+    process of this server has had the node before.
     """
 
     def __init__(
@@ -38,23 +44,56 @@ class Owner:
         is_newer: Callable[[CodeStamp], bool],
         hand_over: Callable[[], object],
         is_takeover: bool,
-        is_dedicated: bool,
+        succession: Succession | None,
     ) -> None:
         self.journal = journal
         self.engine = journal.engine
         self.greeting = GREETING.pack(PROTOCOL, server_pid)
         self.resign = resign
-        self.is_newer = is_newer
-        self.hand_over = hand_over
+        self._is_newer = is_newer
+        self._hand_over = hand_over
         self._server_pid = server_pid
         self._is_takeover = is_takeover
-        self._is_dedicated = is_dedicated
+        self._succession = succession
+        self._is_dedicated = succession is not None
         self.clients: set[ClientChannel] = set()
         self.is_leaving = False
         self._is_server_done = False  # its first process has stopped using the node
-        self.successor: CodeStamp | None = None  # the newer code to which the node moves
+        self._newer_code: CodeStamp | None = None  # to which the node moves
         self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
+        self.note_reload()
+
+    def admit(self, code: CodeStamp, request: Request | None) -> bool:
+        """Whether a new client may use this node. If it has newer code, the node begins to move."""
+        if self._succession is not None:
+            if not self._succession.check_worker(code, request):
+                return True
+            self._newer_code = self._newer_code or code
+            return False
+        if not self._is_newer(code):
+            return True
+        self._newer_code = code
+        self.leave()
+        self._hand_over()
+        return False
+
+    def is_outdated(self, started_at: float) -> bool:
+        """Whether a client of that age must leave the lock to another process."""
+        if self._succession is not None and self._succession.has_successor:
+            return True
+        return self._newer_code is not None and started_at < self._newer_code.taken_at
+
+    def note_reload(self) -> None:
+        """Keep a rollout from taking a dedicated node's readiness for that of the next release."""
+        if not self._is_dedicated:
+            return
+        if self._newer_code is not None:
+            self.engine.reloading = REPLACING
+        elif any(client.is_worker and not client.is_done for client in self.clients):
+            self.engine.reloading = ""
+        else:
+            self.engine.reloading = NO_WORKERS
 
     def report(self) -> None:
         """Send the node's status now, and regularly as long as there are clients."""
@@ -130,14 +169,14 @@ class ClientChannel(Channel):
         self._owner = owner
         self._follower: Follower | None = None
         self._started_at = 0.0  # by its `CodeStamp`
+        self._is_held = False  # its calls must not meet this node's older code
         self.pid = 0
+        self.is_worker = False  # of a dedicated node, and not a child that the node has forked
         self.is_done = False  # it has said goodbye
 
     def announce_leave(self) -> None:
         """Tell the client that the node stops, and whether another one has newer code."""
-        successor = self._owner.successor
-        is_outdated = successor is not None and self._started_at < successor.taken_at
-        self.send(frame("leaving", is_outdated))
+        self.send(frame("leaving", self._owner.is_outdated(self._started_at)))
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
@@ -154,23 +193,30 @@ class ClientChannel(Channel):
         self._owner.clients.discard(self)
         if self._follower is not None:
             self._follower.close()
+        self._owner.note_reload()
         self._owner.resign_if_unused()
 
-    def on_hello(self, files: dict[str, str], taken_at: float) -> None:
-        owner, code = self._owner, CodeStamp(files, taken_at)
+    def on_hello(self, files: dict[str, str], taken_at: float, request: str = "") -> None:
+        owner = self._owner
         self._started_at = taken_at
         if owner.is_leaving:
             self.announce_leave()
-        elif owner.is_newer(code):
-            owner.successor = code
-            owner.leave()  # before this client's first call, which must not meet the old code
-            owner.hand_over()
+        else:
+            decoded = Request.decode(request) if request else None
+            self._is_held = not owner.admit(CodeStamp(files, taken_at), decoded)
+        if request:
+            self.is_worker = True
+            self.send(frame("admission", not self._is_held and not owner.is_leaving))
+        owner.note_reload()
 
     def on_catch_up(self, number: int) -> None:
         def answer(done: Future) -> None:
             soon(self.loop, self.send, answer_frame(number, done.value))
 
-        self._owner.engine.catch_up_here().add_done_callback(answer)
+        if self._is_held and not self._owner.is_leaving:
+            self.send(answer_frame(number, TryAgain(REPLACING)))
+        else:
+            self._owner.engine.catch_up_here().add_done_callback(answer)
 
     def on_sync(self, number: int) -> None:
         self._follower = self._follower or Follower(self._owner.journal, self)
@@ -178,6 +224,7 @@ class ClientChannel(Channel):
 
     def on_goodbye(self) -> None:
         self.is_done = True
+        self._owner.note_reload()
         self._owner.release(self)
 
     def on_resign(self) -> None:

@@ -33,6 +33,7 @@ from pyraft_fast.machines._machines import Machines
 
 SYNC_SECONDS: Final = 60.0
 FAREWELL_SECONDS_MAX: Final = 0.5
+SUCCESSOR_SECONDS_MAX: Final = 60.0
 POLL_SECONDS: Final = 0.01
 
 
@@ -52,6 +53,8 @@ class RemoteNode:
         self.status: dict[str, Any] = {}  # as the owner last reported it
         self.has_status = threading.Event()
         self.is_established = False  # this server's node is past its first start
+        self._is_admitted = False  # by an owner that has this worker's code
+        self._was_held = False  # by one that is being replaced
         self.mirror = Mirror(machines, store)
         self.lines = WorkerLines(connect)
         self._store = store
@@ -98,6 +101,18 @@ class RemoteNode:
         if not self._is_following:
             self.read("follow", lambda: None)
         return self.mirror.cluster
+
+    def wait_for_reload(self, is_cancelled: Callable[[], bool]) -> None:
+        """If a dedicated node is being replaced, give its successor time to get ready."""
+
+        def wait(condition: Callable[[], bool], seconds: float) -> None:
+            until = time.monotonic() + seconds
+            while not condition() and not is_cancelled() and time.monotonic() < until:
+                time.sleep(POLL_SECONDS)
+
+        wait(lambda: self._is_admitted, SUCCESSOR_SECONDS_MAX)
+        if self._was_held:
+            wait(lambda: self._link is not None, TAKEOVER_SECONDS_MAX)
 
     def _begin(self, answer: Future, work: Callable[[], Awaitable[Any]]) -> None:
         if len(self._tasks) >= CALLS_MAX:
@@ -185,6 +200,12 @@ class RemoteNode:
         if "level" in status:
             self._store.level = status["level"]  # decides how calls to machines are named
         self.has_status.set()
+
+    def note_admission(self, is_admitted: bool) -> None:
+        """Take the owner's answer to our hello."""
+        self._is_admitted = is_admitted
+        if not is_admitted:
+            self._was_held = True
 
     async def _keep(self, link: Link, on_ready: Callable[[], None] | None) -> None:
         while isinstance(error := await value_of(link.catch_up()), BaseException):

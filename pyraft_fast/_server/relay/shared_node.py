@@ -18,6 +18,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import json
 import os
 import socket
 import sys
@@ -38,12 +39,13 @@ from pyraft_fast._server.process.service import WorkerPort
 from pyraft_fast._server.relay import family, rendezvous
 from pyraft_fast._server.relay.channel import Channel, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp, stamp_code
-from pyraft_fast._server.relay.dedicated import Launch, Request
+from pyraft_fast._server.relay.dedicated import Interpreter, Launch, Request
 from pyraft_fast._server.relay.journal import Journal
 from pyraft_fast._server.relay.links import LocalLink, OwnerLink
 from pyraft_fast._server.relay.owner import Owner
-from pyraft_fast._server.relay.program import NotImportable, Program, describe_program
+from pyraft_fast._server.relay.program import NotImportable, describe_program
 from pyraft_fast._server.relay.remote import RemoteNode
+from pyraft_fast._server.relay.succession import Succession
 from pyraft_fast._storage.lock import (
     ELSEWHERE,
     LOCK_POLL_SECONDS,
@@ -89,13 +91,12 @@ class SharingHost(Host, Protocol):
 
 
 class Assignment(NamedTuple):
-    """What a dedicated process gives its node. See `Owner` for the last three."""
+    """A dedicated process's instructions to its node. See `Owner` for the last two."""
 
     lock_fd: int
     on_listening: Callable[[], None]  # called once clients can find the owner
     is_takeover: bool
-    is_newer: Callable[[CodeStamp], bool]
-    hand_over: Callable[[], object]
+    succession: Succession
 
 
 class SharedNode:
@@ -119,7 +120,7 @@ class SharedNode:
         self._sender = sender
         self._serve, self._stop_serving = serve, stop_serving
         self._assignment = assignment
-        self._program: Program | None = None  # for a dedicated process to import
+        self._request: Request | None = None  # for a dedicated process
         self._is_dedicated = node.engine.settings.dedicated
         self._code = stamp_code()
         self._folder = node.engine.settings.folder
@@ -173,7 +174,16 @@ class SharedNode:
             self._assignment.on_listening()
             return True
         if self._is_dedicated:
-            self._program = describe_program(self._node, self._engine.settings, modules)
+            self._request = Request(
+                program=describe_program(self._node, self._engine.settings, modules),
+                code=self._code,
+                interpreter=Interpreter.current(),
+                argv=sys.argv,
+                folder=self._folder,
+                nid=self._node.nid,
+                server_pid=self._server_pid,
+                worker_pid=os.getpid(),
+            )
         startup.make_folder(self._folder)
         connection = self._find_at_start()
         self._start_loop()
@@ -181,8 +191,18 @@ class SharedNode:
             connection = self._place_node(is_takeover=False)
         if not self.is_relay_client:
             return True
-        self._become_client(connection)
+        remote = self._become_client(connection)
+        if self._is_dedicated and not family.must_start_quickly():
+            self._wait_for_reload(remote)
         return False
+
+    def _wait_for_reload(self, remote: RemoteNode) -> None:
+        """Leave requests in the server's queue, where they outlast the change of processes."""
+        try:
+            remote.wait_for_reload(lambda: self._node.shutdown_flag or not self.is_relay_client)
+        except BaseException:  # from a signal handler
+            self.withdraw()
+            raise
 
     def joins_running_server(self) -> bool:
         """Whether this is a later worker of a server whose node is past its first start."""
@@ -200,9 +220,9 @@ class SharedNode:
 
         Returns the connection to that process, if there is one. Raises StartError and ConfigError.
         """
-        if self._program is not None:
+        if self._request is not None:
             try:
-                return self._launch(self._program, is_takeover)
+                return self._launch(self._request._replace(is_takeover=is_takeover))
             except NotImportable as error:
                 self._node.log_warn(
                     f"the node runs in a worker, because a dedicated process cannot import it: "
@@ -282,10 +302,10 @@ class SharedNode:
                 listener,
                 self._server_pid,
                 resign=node.shutdown,
-                is_newer=self._is_newer if assignment is None else assignment.is_newer,
-                hand_over=hand_over if assignment is None else assignment.hand_over,
+                is_newer=self._is_newer,
+                hand_over=hand_over,
                 is_takeover=is_takeover,
-                is_dedicated=assignment is not None,
+                succession=None if assignment is None else assignment.succession,
             )
 
         self._run(serve)
@@ -354,21 +374,21 @@ class SharedNode:
 
     # A dedicated process
 
-    def _launch(self, program: Program, is_takeover: bool) -> socket.socket | None:
+    def _launch(self, request: Request) -> socket.socket | None:
         """Pass the lock to a new process, and connect to it. Returns None if we stop before that.
 
         Raises NotImportable, StartError and ConfigError, and then still has the lock.
         """
-        program.check_modules()
+        request.program.check_modules()
         if self._is_newer(stamp_code()):  # it will import another release than we have
-            program = program._replace(traits={})
+            request = request._replace(program=request.program._replace(traits={}))
         folder, nid = self._folder, self._node.nid
-        request = Request(program, self._code, sys.argv, folder, nid, self._server_pid, is_takeover)
         try:
             listener = self._listener = rendezvous.listen(folder, socket_name(nid))
         except OSError as error:
             raise StartError(f"cannot create a socket in {folder}: {error}") from None
-        with listener, contextlib.closing(Launch(request, self._lock_fd, listener)) as launch:
+        fds = [self._lock_fd, listener.fileno()]
+        with listener, contextlib.closing(Launch(request, fds)) as launch:
             try:
                 connection = self._connect_to(launch)
             except BaseException:
@@ -382,7 +402,7 @@ class SharedNode:
         return connection
 
     def _connect_to(self, launch: Launch) -> socket.socket | None:
-        if not launch.wait_started(lambda: self._node.shutdown_flag):
+        if not launch.wait_for_report(lambda: self._node.shutdown_flag):
             self._is_ending.set()
             if os.getpid() == self._server_pid:  # otherwise it goes on for the other workers
                 launch.stop()
@@ -437,10 +457,11 @@ class SharedNode:
         """Use this owner until it ends."""
 
         async def connect() -> OwnerLink:
-            link = self._link = OwnerLink(remote.mirror, remote.report)
+            link = self._link = OwnerLink(remote.mirror, remote.report, remote.note_admission)
             loop = asyncio.get_running_loop()
             await loop.connect_accepted_socket(lambda: link, connection)
-            link.send(frame("hello", *self._code))
+            request = [] if self._request is None else [json.dumps(self._request)]
+            link.send(frame("hello", *self._code, *request))
             remote.use(link)
             if self._is_ending.is_set():
                 self._disconnect()

@@ -88,6 +88,10 @@ class WebHost(Protocol):
         """Why the serving loop will not go on, or ""."""
 
     @property
+    def reloading(self) -> str:
+        """The reason to expect that a new release replaces this process, or ""."""
+
+    @property
     def knows_users(self) -> bool:
         """Whether the node has started far enough to check a password."""
 
@@ -253,7 +257,7 @@ class Web:
         return _probe(self._node.hung if self._node.running else "the node has stopped")
 
     async def _readyz(self, request: web.Request) -> web.Response:
-        return _probe(await self._why_not(_why_not_ready))
+        return _probe(await self._why_not(_why_not_ready) or self._node.reloading)
 
     async def _serving(self, request: web.Request) -> web.Response:
         return _probe(await self._why_not(_why_not_serving))
