@@ -53,6 +53,8 @@ DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]
 PACKED: Final = ["CLIENT", "SETINFO", "CALLS", "PACKED"]  # see `_calling.packed_calls`
 GROUPS: Final = ["RAFT.GROUPS"]
 CLOCK_MARGIN_SECONDS: Final = 5.0  # by which two measurements of a clock may differ
+# As in Redis, these lack the flag `write`. A retry must not repeat them all the same.
+UNFLAGGED_WRITES: Final = frozenset({"eval", "evalsha", "fcall", "publish", "spublish", "xgroup"})
 # These commands apply to one connection or node, but a client uses several.
 REFUSED: Final = frozenset(
     {
@@ -259,8 +261,9 @@ class ClusterState:
         if described is None:
             return READ  # a node will say that it is unknown
         flags = described[2]
-        # Groups share functions by themselves, and accept the same change twice.
-        is_write = "write" in flags and not (self.map.is_needed and name.lower() == "function")
+        is_write = "write" in flags or name.lower() in UNFLAGGED_WRITES
+        if self.map.is_needed and name.lower() == "function":
+            is_write = False  # groups share functions by themselves, and accept a change twice
         kind = CommandKind(is_write, "readonly" in flags, "blocking" in flags, key_at=described[3])
         self.kinds[name] = kind
         return kind

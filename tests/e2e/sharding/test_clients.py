@@ -201,6 +201,26 @@ def test_our_clients_follow_slots(two):
         assert second.command("DBSIZE") == two.ask(1, "DBSIZE")
 
 
+def test_our_clients_send_scripts_and_messages_to_any_group(two):
+    keys = [f"s{number}" for number in range(8)]
+    assert {two.owner(key) for key in keys} == {0, 1}
+    script = "return redis.call('incr', KEYS[1])"
+    with Client(two[0].addr) as client:
+        for turn in (1, 2):
+            assert [client.command("EVAL", script, 1, key) for key in keys] == [turn] * 8
+            two.move("s0")
+        assert client.command("EVAL", "return 7", 0) == 7
+        for key in keys:
+            assert client.command("XGROUP", "CREATE", f"{{{key}}}x", "g", "$", "MKSTREAM") == "OK"
+            assert client.command("SPUBLISH", key, "hello") == 0
+        for group in (0, 1):
+            with two[group].client() as theirs, theirs.pubsub() as listener:
+                listener.subscribe(f"news{group}")
+                assert listener.get_message(timeout=20)["type"] == "subscribe"
+                client.command("PUBLISH", f"news{group}", "hello")
+                assert listener.get_message(timeout=20)["type"] == "message"
+
+
 def test_a_move_into_a_full_cache_fails_instead_of_emptying_it(two):
     source, slot = two.owner("big"), slot_of("big")
     two.ask(source, "SET", "big", 1)

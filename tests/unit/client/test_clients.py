@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data import once
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._server.clients import connection_commands
 from pyraft_fast.client import _rules as rules
 from pyraft_fast.errors import (
@@ -90,6 +91,27 @@ def test_answers_that_are_lost_change_nothing(scene: Scene) -> None:
     with ThreadPoolExecutor(5) as pool:
         assert list(pool.map(count, range(5))) == [list(range(1, 61))] * 5
     assert len(lost) > 10
+
+
+def test_a_script_whose_answer_is_lost_runs_once(scene: Scene) -> None:
+    client, lost = scene.client(), set()
+    script = "return 'count ' .. redis.call('incr', KEYS[1])"
+    library = f"#!lua name=counter\nredis.register_function('count', function(KEYS) {script} end)"
+    client.command("FUNCTION", "LOAD", library)
+    calls = {"EVAL": script, "EVALSHA": client.command("SCRIPT", "LOAD", script), "FCALL": "count"}
+    for number, (name, code) in enumerate(calls.items(), 1):
+        lost.clear()
+        scene.proxy.loses = lambda answer: b"count " in answer and not lost and not lost.add(answer)
+        assert client.command(name, code, 1, "n") == f"count {number}"
+        assert lost
+
+
+def test_every_logged_command_for_data_counts_as_a_write(scene: Scene) -> None:
+    names = [name for name, spec in SPECS.items() if spec.logged and not name.startswith("raft.")]
+    cluster = rules.ClusterState(scene.proxy.addr)
+    described = zip(names, scene.client().command("COMMAND", "INFO", *names), strict=True)
+    repeated = {name for name, about in described if not cluster.learn(name, [about]).is_write}
+    assert repeated == {"script", "function"}  # loading the same code twice changes nothing
 
 
 def test_a_write_that_was_held_back_does_not_happen_later(scene: Scene) -> None:
