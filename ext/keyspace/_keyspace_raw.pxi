@@ -16,12 +16,14 @@ ctypedef int (*SetItem)(object items, Py_ssize_t at, object item) except -1
 cdef enum:
     SEARCHED_MAX = 64  # elements; a container up to this size is searched at every fetch
     EXPOSED_KEYS_MAX = 65536
+    WARNED_BYTES = 8 << 20  # of raw texts that were decoded for programs
 
 cdef Py_ssize_t* _raw_count = raw_counter()
 # Another thread may expose a list while the log is applied. Unlike a method call, the slot cannot
 # start a garbage collection, during which that list could change.
 cdef SetItem _deque_set = <SetItem> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_ass_item)
 cdef bint _has_exposed = False  # until then, no reference to a container is a program's
+cdef Py_ssize_t _decoded_bytes = 0  # by `counted_str`, in this process
 
 
 cdef inline bint is_raw(PyObject* value) noexcept:
@@ -34,8 +36,19 @@ cdef inline int expose(Keyspace data, object key, object value) except -1:
     if not data.keeps_raw or is_fixed(<PyObject*> value):
         return 0
     _has_exposed = True
-    if not _raw_count[0] or key in data.exposed or decode_container(value) <= SEARCHED_MAX:
+    if not _raw_count[0] or key in data.exposed:
         return 0
+    cdef Py_ssize_t before = _decoded_bytes
+    if decode_container(value) > SEARCHED_MAX:
+        mark_exposed(data, key, value)
+    if _decoded_bytes > before:
+        data.exposed_bytes += _decoded_bytes - before
+        if data.exposed_bytes > WARNED_BYTES and data.on_exposed is not None:
+            data.on_exposed()
+    return 0
+
+
+cdef int mark_exposed(Keyspace data, object key, object value) except -1:
     if data.tracker.is_applying and data.tracker.is_stranger():
         return 0  # a command may be between `takes_raw` and its change
     if len(data.exposed) >= EXPOSED_KEYS_MAX:  # deleted keys stay in it
@@ -43,6 +56,12 @@ cdef inline int expose(Keyspace data, object key, object value) except -1:
     if PyDict_GetItemWithError(data, key) == <PyObject*> value:
         data.exposed.add(key)
     return 0
+
+
+cdef str counted_str(RawText text):
+    global _decoded_bytes
+    _decoded_bytes += text.size
+    return str(text)
 
 
 cdef Py_ssize_t decode_container(object value) except -1:
@@ -78,7 +97,7 @@ cdef Py_ssize_t decode_fields(object fields) except -1:
     cdef Py_ssize_t at = 0
     while PyDict_Next(fields, &at, &field, &value):
         if is_raw(value):
-            PyDict_SetItem(fields, <object> field, str(<object> value))
+            PyDict_SetItem(fields, <object> field, counted_str(<RawText> value))
     return PyDict_Size(fields)
 
 
@@ -87,9 +106,9 @@ cdef Py_ssize_t decode_elements(object items) except -1:
     cdef bint is_list = PyList_Check(items)
     for item in items if is_list else _deque_iter(items):
         if type(item) is RawText and is_list:
-            items[at] = str(item)
+            items[at] = counted_str(item)
         elif type(item) is RawText:
-            _deque_set(items, at, str(item))
+            _deque_set(items, at, counted_str(item))
         at += 1
     return at
 

@@ -44,6 +44,11 @@ NUMERIC_NAME: Final = (
     "passed a number to {0!r} as a key, field or member. Clients send text, and 7 is not the same "
     "name as '7'. Write node.call({0!r}, ...), which sends numbers as text"
 )
+DECODED_VALUES: Final = (
+    "fetched hashes or lists with long binary values from node.data. Those have become Python "
+    "strings, which take up to four times the memory until the node restarts. Commands leave them "
+    "as they are: write node.call('hget', key, field) or node.call('llen', key)"
+)
 MACHINES_INNER_WRITE: Final = (
     "sent {0!r} from a machine's write, and the node refused it: " + MACHINE_ADVICE
 )

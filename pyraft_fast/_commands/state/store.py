@@ -52,7 +52,7 @@ from pyraft_fast._commands.state.codes import (
 )
 from pyraft_fast._commands.state.databases import COUNT_FIRST, Databases
 from pyraft_fast._commands.state.field_expiry import FieldExpiry
-from pyraft_fast._commands.state.handler_warnings import DURATION_AS_DEADLINE
+from pyraft_fast._commands.state.handler_warnings import DECODED_VALUES, DURATION_AS_DEADLINE
 from pyraft_fast._commands.state.interfaces import Key as Key
 from pyraft_fast._commands.state.libraries import Libraries
 from pyraft_fast._commands.state.scans import Scans
@@ -161,6 +161,7 @@ class Store:
         self.data.link_deadlines(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
         self.data.keeps_raw = isinstance(number, int)
+        self.data.on_exposed = self._warn_exposed
         self.removed = 0  # expired keys that `remove_due` has removed; digests include this
         self.now_ms = 0
         self.entry_ms = 0  # the time of the last entry; a read may have moved `now_ms` past it
@@ -644,6 +645,9 @@ class Store:
             return Dump(self.data, self.deadlines, {}, {}, watches, None)
         libraries = self.libraries.dump()
         return Dump(self.data, self.deadlines, self.scripts, libraries, watches, self.databases)
+
+    def _warn_exposed(self) -> None:
+        self.databases.warnings.warn(self.tracker.handler, DECODED_VALUES)
 
     def load_item(self, key: Key, code: int, value: Any, deadline: int | None) -> None:
         """Load one item from `dump_items`. Items must be loaded in their original order.

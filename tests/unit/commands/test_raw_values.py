@@ -226,6 +226,16 @@ def test_a_program_finds_only_str_in_the_data(fetch: str) -> None:
         assert not holds_raw(FETCHES[fetch](node_with(*setup).data))
 
 
+def test_a_program_is_told_when_its_fetches_multiply_the_memory(caplog: Any) -> None:
+    body = BINARY * (1_000_000 // len(BINARY))
+    node = node_with(*(["HSET", str(key), "etag", "abc", "body", body] for key in range(10)))
+    assert [node.run("HGET", str(key), "etag") for key in range(10)] == ["abc"] * 10
+    assert holds_raw(node.data.live("0"))
+    assert node.data["0"]["etag"] == "abc" and not caplog.text
+    assert [node.data[str(key)]["etag"] for key in range(10)] == ["abc"] * 10
+    assert caplog.text.count("node.call('hget', key, field)") == 1
+
+
 def test_a_program_finds_only_str_in_all_parts_of_a_long_list() -> None:
     node = node_with(["rpush", "k", *[EMOJI] * 700])
     node.data["k"] = LongList(node.data.live("k"))
