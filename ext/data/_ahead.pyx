@@ -170,6 +170,26 @@ cpdef warm_entry(data, list commands):
     find(data, &sought, True)
 
 
+def warm_names(data, names, /):
+    """Prefetch for some keys that are about to be set."""
+    cdef Sought sought
+    if not _layout_holds:
+        return
+    cdef list held = list(names)
+    sought.count = 0
+    for name in held:
+        if type(name) is not str:
+            continue
+        hash(name)
+        sought.keys[sought.count] = <PyObject*> name
+        sought.fields[sought.count] = sought.found[sought.count] = NULL
+        sought.count += 1
+        if sought.count == WARM_MAX:
+            find(data, &sought, True)
+            sought.count = 0
+    find(data, &sought, True)
+
+
 def find_ahead(dict data not None, list texts not None):
     """Return the values in `data` of up to 16 exact str keys. Raises ValueError for other keys.
 

@@ -28,7 +28,13 @@ cdef extern from "entry_bytes.h":
     void put_le(unsigned char *at, uint64_t value, int width)
     uint64_t swap_bytes "__builtin_bswap64"(uint64_t value)
 
+cdef extern from "msgpack_bytes.h":
+    uint64_t get_be(const unsigned char *at, int width)
+    Py_ssize_t end_of_value(const unsigned char *data, Py_ssize_t at, Py_ssize_t size)
+    bint is_ascii(const unsigned char *data, Py_ssize_t size)
+
 cdef enum:
+    SHORT_KEY_BYTES_MAX = 512  # of a sort key that is made straight from stored bytes
     NONE = 0x08
     NUMBER = 0x10
     TEXT = 0x20
@@ -96,14 +102,19 @@ cdef inline bytes utf8_of(text):
     return PyUnicode_AsEncodedString(text, NULL, "surrogatepass")  # NULL spares parsing "utf-8"
 
 
+cdef inline void put_text(char *key, char kind, const char *text, Py_ssize_t size) noexcept:
+    key[0] = kind
+    memcpy(key + 1, text, size)
+    key[size + 1] = 0
+    key[size + 2] = 1
+
+
 cdef bytes bytes_key(unsigned char kind, bytes data):
     if memchr(PyBytes_AS_STRING(data), 0, len(data)):
         data = data.replace(b"\0", b"\0\xff")
     cdef Py_ssize_t size = len(data)
     cdef bytes key = PyBytes_FromStringAndSize(NULL, size + 3)
-    cdef char *to = PyBytes_AS_STRING(key)
-    to[0], to[size + 1], to[size + 2] = kind, 0, 1
-    memcpy(to + 1, PyBytes_AS_STRING(data), size)
+    put_text(PyBytes_AS_STRING(key), kind, PyBytes_AS_STRING(data), size)
     return key
 
 
@@ -184,6 +195,33 @@ cpdef bytes key_order(key):
     return order
 
 
+cpdef bytes integers_order(str name, Py_ssize_t count):
+    """The same for a name such as "[7,12]", with `count` small numbers. Otherwise None."""
+    cdef unsigned char key[SHORT_KEY_BYTES_MAX]
+    cdef bytes text = utf8_of(name)
+    cdef const char *at = PyBytes_AS_STRING(text)
+    cdef const char *start
+    cdef long long number
+    cdef Py_ssize_t part
+    if not 0 < count <= SHORT_KEY_BYTES_MAX // NUMBER_BYTES:
+        return None
+    for part in range(count):
+        if at[0] != (c"," if part else c"["):
+            return None
+        at += 1
+        start = at
+        number = 0
+        while c"0" <= at[0] <= c"9" and at - start < 15:
+            number = 10 * number + at[0] - c"0"
+            at += 1
+        if at == start:
+            return None
+        put_float(key + part * NUMBER_BYTES, NUMBER, number)
+    if at[0] != c"]" or at + 1 != PyBytes_AS_STRING(text) + len(text):
+        return None
+    return (<char *>key)[: count * NUMBER_BYTES]
+
+
 cpdef bytes entry_end(bytes key, str name):
     """The part of an item's entries that follows the fields. `key` is the sort key of its key."""
     cdef bytes text = utf8_of(name)
@@ -244,6 +282,49 @@ cpdef bytes fields_key(list columns, item, element):
     return b"\xff" + key if has_none else key
 
 
+cpdef bytes stored_fields_key(bytes stored, tuple names, bytes kinds):
+    """The same from a record's msgpack, for the fields with these encoded names and kinds.
+
+    None unless each is a natural number of 32 bits or a short ASCII text, as its kind says.
+    """
+    cdef unsigned char key[SHORT_KEY_BYTES_MAX]
+    cdef const unsigned char *data = <const unsigned char *>PyBytes_AS_STRING(stored)
+    cdef Py_ssize_t used = 0, column, start, size
+    cdef int lead
+    if not stored or (data[0] & 0xF0 != 0x80 and data[0] != 0xDE):
+        return None
+    for column in range(len(names)):
+        start = find_field(data, len(stored), <bytes?>names[column])
+        size = -1 if start < 0 else end_of_value(data, start, len(stored)) - start
+        if size <= 0 or used + size + NUMBER_BYTES > SHORT_KEY_BYTES_MAX:
+            return None
+        lead = data[start]
+        if kinds[column] == NUMBER and (lead < 0x80 or 0xCC <= lead <= 0xCE):
+            put_float(key + used, NUMBER, lead if size == 1 else get_be(data + start + 1, size - 1))
+            used += NUMBER_BYTES
+            continue
+        if kinds[column] != TEXT or not (lead & 0xE0 == 0xA0 or lead == 0xD9):
+            return None
+        start += 2 if lead == 0xD9 else 1
+        size -= 2 if lead == 0xD9 else 1
+        if not is_ascii(data + start, size) or memchr(data + start, 0, size):
+            return None
+        put_text(<char *>key + used, TEXT, <char *>data + start, size)
+        used += size + 3
+    return (<char *>key)[:used]
+
+
+cdef Py_ssize_t find_field(const unsigned char *data, Py_ssize_t size, bytes name) noexcept:
+    """The position of a field's value in the bytes of a map, or -1."""
+    cdef Py_ssize_t at = 3 if data[0] == 0xDE else 1, end
+    while 0 <= at < size:
+        end = end_of_value(data, at, size)
+        if end - at == PyBytes_GET_SIZE(name) and not memcmp(data + at, <char *>name, end - at):
+            return end
+        at = -1 if end < 0 else end_of_value(data, end, size)
+    return -1
+
+
 cpdef list prefixes(list columns, tuple list_path, item):
     """The sort keys of an item's fields: one, or one for each element of the list at a path."""
     if item is ...:
@@ -295,18 +376,23 @@ cdef class SortedEntries:
     cdef list deferred  # for each page, the entries that `merge` has yet to sort in
     cdef readonly Py_ssize_t size
     cdef Py_ssize_t none_count  # of entries with a None, which most indexes lack
+    cdef Py_ssize_t last_page  # that was found; the lines of one order lie side by side
 
     def __init__(self):
         self.pages, self.counts = [b""], [0]  # only a sole page is ever empty
 
     cdef Py_ssize_t page_of(self, bytes entry) noexcept:
-        cdef Py_ssize_t low = 0, high = len(self.pages), middle
+        cdef Py_ssize_t low = 0, high = len(self.pages), middle = self.last_page
+        if 0 < middle < high and compare(PyBytes_AS_STRING(self.pages[middle]), entry) <= 0:
+            if middle + 1 == high or compare(PyBytes_AS_STRING(self.pages[middle + 1]), entry) > 0:
+                return middle
         while high - low > 1:
             middle = (low + high) // 2
             if compare(PyBytes_AS_STRING(self.pages[middle]), entry) > 0:
                 high = middle
             else:
                 low = middle
+        self.last_page = low
         return low
 
     cdef Place find(self, bytes entry) noexcept:

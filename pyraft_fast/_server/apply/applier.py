@@ -27,7 +27,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._native import _entry
-from pyraft_fast._native._ahead import AT_ONCE_MAX, warm_entry
+from pyraft_fast._native._ahead import AT_ONCE_MAX, warm_entry, warm_names
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_READ, CommandDecoder, Header, header
 from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._native._raw_text import RawText, decode_raw, has_raw
@@ -611,6 +611,7 @@ class Applier:
             if isinstance(item, dict):
                 self._load_slice(store, slice_)  # keep the keys in order
                 with lock:
+                    warm_names(store.data, item)
                     store.data.update(item if store.data.keeps_raw else decode_raw(item))
                 yield
                 continue

@@ -32,6 +32,7 @@ from pyraft_fast._commands.state.results import (
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._commands.words import Words
+from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, RaftException
@@ -205,6 +206,8 @@ class MachineExecutor(Executor):
                 view.changes.update(dict.fromkeys(gone))
             elif change.removed:
                 view.removed.update(change.removed)
+            if len(change.items) > 2:
+                warm_names(view.data, change.items)
             for name, stored in change.items.items():
                 is_patch = type(stored) is list
                 if is_patch:

@@ -29,6 +29,7 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
+from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.purpose import ANSWER, Purpose
 from pyraft_fast.machines._values.rare_codecs import Foreign
 from pyraft_fast.machines._values.value_type import ValueType
@@ -224,6 +225,7 @@ class Layout:
         self.is_by_key = fields == BY_KEY
         self.queried = _key_columns(names) if self.is_by_key and names else self.columns
         self.kinds = bytes(sort_key(column.example)[0] for column in self.queried)
+        self.plain_names = _plain_names(form.codec, self.columns)
         self.list_path = many[0].path[: many[0].split] if many else None
         self.steps = [
             (column.path[column.split :], column in many, column.comparable, column.kept)
@@ -270,6 +272,20 @@ class Layout:
         if any(key != NONE and key[0] != kind for key, kind in zip(keys, expected, strict=True)):
             raise ValueError(fields)
         return b"".join(keys)
+
+
+def _plain_names(codec: Codec, columns: list[Column]) -> tuple[bytes, ...] | None:
+    """The columns' encoded names, if all are fields of a record that take an int or a str."""
+    if not isinstance(codec, RecordCodec) or codec.is_array:
+        return None
+    names: dict[tuple[str, ...], bytes] = {
+        (field.name,): encode(field.stored_name)
+        for field, part in codec.fields
+        if type(part) is Scalar and part.allows(kinds.IntType, kinds.StrType)
+    }
+    if not all(column.path in names for column in columns):
+        return None
+    return tuple(names[column.path] for column in columns)
 
 
 def _key_columns(names: ValueType) -> list[Column]:

@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._native._index cimport entry_end, key_order
+from pyraft_fast._native._index cimport entry_end, integers_order, key_order, stored_fields_key
 from pyraft_fast._native._msgpack cimport new_reader, pick
 from pyraft_fast.machines._indexes.layers cimport Layer, rest_of, take
 from pyraft_fast.machines._state.overlay cimport Overlay
@@ -14,6 +14,8 @@ cdef class Indexer(View):
     cdef public list orders
     cdef Codec _projection
     cdef tuple _picked_names
+    cdef list _plain_columns
+    cdef Py_ssize_t _integer_parts
     cdef public bint is_ready, sorts_keys
     cdef public dict watched_fields, _indexed
     cdef list _layers, _paths, _failures
@@ -28,6 +30,10 @@ cdef class Indexer(View):
     cdef _read(self, stored, bint reads_all)
     cdef bytes _picked(self, stored)
     cdef bint _has_same_fields(self, str name, old, new) except -1
+    cdef list _plain_prefixes(self, stored)
+    @cython.locals(at=Py_ssize_t, prefix=bytes)
+    cdef bint _add_plain(self, str name, stored) except -1
+    cdef list _entries_of_stored(self, order, str name, stored)
     cpdef fields_of(self, str name)
     cpdef list entries_from(self, order, str name, part)
     cpdef list stored_entries(self, order, str name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from decimal import localcontext
 from typing import Any, Final
@@ -10,7 +10,15 @@ from typing import Any, Final
 import msgspec
 
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._native._index import SortedEntries, entry_end, key_order, name_in
+from pyraft_fast._native._ahead import warm_names
+from pyraft_fast._native._index import (
+    SortedEntries,
+    entry_end,
+    integers_order,
+    key_order,
+    name_in,
+    stored_fields_key,
+)
 from pyraft_fast._native._msgpack import new_reader, pick
 from pyraft_fast.errors import CommandError, Duplicate
 from pyraft_fast.machines._indexes.entries import Gap, Layout, projection, watched_fields
@@ -81,6 +89,9 @@ class Indexer(View):
         self._layers: list[Layer] = []  # those of the indexes' changes in flight
         self._projection: Codec = table.form.codec  # reads only the indexed fields
         self._picked_names: tuple[bytes, ...] | None = None  # of those, encoded, for a record
+        # The encoded names and the kinds of each index's columns; see `stored_fields_key`.
+        self._plain_columns: list[tuple[Any, bytes]] = []
+        self._integer_parts = len(table.plain_parts) if str not in table.plain_parts else 0
         self._reads_all = False  # reading a whole value is the better way
         self._notes = noting()
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
@@ -100,6 +111,7 @@ class Indexer(View):
         """Add an index, before the first item."""
         order.bit = 1 << len(self.orders) % 64  # indexes may share a bit
         self.orders.append(order)
+        self._plain_columns.append((order.layout.plain_names, order.layout.kinds))
         columns = [column for order in self.orders for column in order.layout.columns]
         paths = [column.path for column in columns]
         self._paths = paths if any(column.has_property for column in columns) else []
@@ -144,8 +156,10 @@ class Indexer(View):
         """The part of an item's entries that follows its fields."""
         table = self.table
         try:
-            key = key_order(table.key_of(name)) if self.sorts_keys else b""
-            return entry_end(key, name)
+            if not self.sorts_keys:
+                return entry_end(b"", name)
+            key = integers_order(name, self._integer_parts) if self._integer_parts else None
+            return entry_end(key or key_order(table.key_of(name)), name)
         except (TypeError, ValueError):  # such keys have no order but that of their text
             return entry_end(b"", name)
 
@@ -209,6 +223,36 @@ class Indexer(View):
         picked = self._picked(old)
         return picked is not None and picked == self._picked(new)
 
+    def _plain_prefixes(self, stored: Any) -> list[bytes] | None:
+        """The sort key of a record's fields in each index, if none needs decoding."""
+        if type(stored) is not bytes:
+            return None
+        prefixes = []
+        for names, kinds in self._plain_columns:
+            prefix = None if names is None else stored_fields_key(stored, names, kinds)
+            if prefix is None:
+                return None
+            prefixes.append(prefix)
+        return prefixes
+
+    def _add_plain(self, name: str, stored: Any) -> bool:
+        """Give a new item its entries, or return False if it has to be decoded."""
+        prefixes = self._plain_prefixes(stored)
+        if prefixes is None:
+            return False
+        end = self.end_of(name)
+        for at, prefix in enumerate(prefixes):
+            self.orders[at].sorted.add(prefix + end)
+        return True
+
+    def _entries_of_stored(self, order: Entries, name: str, stored: Any) -> list[bytes]:
+        if stored is None:
+            return []
+        prefixes = self._plain_prefixes(stored)
+        if prefixes is not None:
+            return [prefixes[self.orders.index(order)] + self.end_of(name)]
+        return self.entries_from(order, name, self.part_of_stored(name, stored))
+
     def _read_apart(self, stored: Any) -> Any:
         """A newer member in `state` must not hide the item from a unique index on `invoice`."""
         fields: dict[str, Any] = {}
@@ -232,7 +276,7 @@ class Indexer(View):
 
     def stored_entries(self, order: Entries, name: str) -> list[bytes]:
         """The entries that an index has for an item."""
-        return self.entries_from(order, name, self.fields_of(name)) if name in self._indexed else []
+        return self._entries_of_stored(order, name, self._indexed.get(name))
 
     def staged(self, order: Entries) -> EntrySet:
         """The entries of an index, with the changes in flight if the command runs on the stage."""
@@ -247,22 +291,21 @@ class Indexer(View):
         unseen, layer.unseen = layer.unseen, set()  # if we are interrupted, the layer starts over
         for name in unseen:
             if name in overlay.items:
-                stored = overlay.items[name]
-                before = after = self.stored_entries(order, name)
-                if not self._has_same_fields(name, self._indexed.get(name), stored):
-                    part = ... if stored is None else self.part_of_stored(name, stored)
-                    after = self.entries_from(order, name, part)
-                layer.put(name, before, after)
+                after = self._entries_of_stored(order, name, overlay.items[name])
+                layer.put(name, self.stored_entries(order, name), after)
             else:
                 layer.drop(name)
         unseen.clear()
         layer.unseen = unseen
         return layer
 
-    def _refresh(self, names: Iterable[str]) -> None:
+    def _refresh(self, names: Collection[str]) -> None:
         indexed = self._indexed
         table = self.table
         notes = self._notes
+        if len(names) > 2:
+            warm_names(indexed, names)
+            warm_names(table.data, names)
         for name in names:
             old = indexed.get(name)
             new = table.raw(name)
@@ -271,7 +314,11 @@ class Indexer(View):
             for layer in self._layers:
                 if name in layer.items:
                     layer.unseen.add(name)
-            if self._has_same_fields(name, old, new):
+            if old is None:
+                is_done = self._add_plain(name, new)
+            else:
+                is_done = self._has_same_fields(name, old, new)
+            if is_done:
                 indexed[name] = new
                 continue
             before = after = ...

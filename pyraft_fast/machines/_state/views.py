@@ -8,7 +8,7 @@ never depends on how far a node has come.
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._loggers import get_logger
@@ -21,6 +21,7 @@ END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
 SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 READ_NAMES: Final = 1 << 14  # hashed at a time
 STEP_ITEMS: Final = 4096  # a few milliseconds
+CACHED_ITEMS: Final = 64  # that can be prefetched together
 READ_ITEMS_MAX: Final = 10_000  # in a table whose views a read builds rather than give up
 
 
@@ -41,10 +42,12 @@ class View:
     def _build(self, names: list[str]) -> Iterator[None]:
         """Add these items to an empty view, and yield between steps."""
         for start in range(0, len(names), STEP_ITEMS):
-            self._refresh(names[start : start + STEP_ITEMS])
+            step = names[start : start + STEP_ITEMS]
+            for at in range(0, len(step), CACHED_ITEMS):
+                self._refresh(step[at : at + CACHED_ITEMS])
             yield
 
-    def _refresh(self, names: Iterable[str]) -> None:
+    def _refresh(self, names: Collection[str]) -> None:
         """Bring some distinct items up to date, which may be new, changed or gone."""
         raise NotImplementedError
 
@@ -158,7 +161,7 @@ class Spellings(View):
                 del self._in_flight[canonical]
         unseen.clear()
 
-    def _refresh(self, names: Iterable[str]) -> None:
+    def _refresh(self, names: Collection[str]) -> None:
         table = self.table
         for name in names:
             canonical = self._canonical(name)
