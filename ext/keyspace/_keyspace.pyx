@@ -560,7 +560,7 @@ cdef class Keyspace(GrowingDict):
     cdef public bint keeps_raw  # its containers may hold raw texts; see _keyspace_raw.pxi
     cdef set exposed  # the keys of large containers that hold none, and get none
     cdef Py_ssize_t exposed_bytes  # of the hashes' and lists' raw texts that programs have fetched
-    cdef public object on_exposed  # called at each such fetch, once those are many
+    cdef public object on_exposed  # gets the handler's name at each such fetch, once those are many
 
     def __cinit__(self, KeyTracker tracker=None, /):
         self.tracker = KeyTracker() if tracker is None else tracker

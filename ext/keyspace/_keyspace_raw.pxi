@@ -44,7 +44,7 @@ cdef inline int expose(Keyspace data, object key, object value) except -1:
     if _decoded_bytes > before:
         data.exposed_bytes += _decoded_bytes - before
         if data.exposed_bytes > WARNED_BYTES and data.on_exposed is not None:
-            data.on_exposed()
+            data.on_exposed(data.tracker.handler)
     return 0
 
 

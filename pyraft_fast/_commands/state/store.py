@@ -27,6 +27,7 @@ from __future__ import annotations
 import heapq
 import sys
 from collections.abc import Callable, Iterator, MutableMapping, Sequence, Sized
+from functools import partial
 from random import Random
 from typing import Any, Final, Protocol
 
@@ -52,7 +53,11 @@ from pyraft_fast._commands.state.codes import (
 )
 from pyraft_fast._commands.state.databases import COUNT_FIRST, Databases
 from pyraft_fast._commands.state.field_expiry import FieldExpiry
-from pyraft_fast._commands.state.handler_warnings import DECODED_VALUES, DURATION_AS_DEADLINE
+from pyraft_fast._commands.state.handler_warnings import (
+    DECODED_VALUES,
+    DURATION_AS_DEADLINE,
+    HandlerWarnings,
+)
 from pyraft_fast._commands.state.interfaces import Key as Key
 from pyraft_fast._commands.state.libraries import Libraries
 from pyraft_fast._commands.state.scans import Scans
@@ -161,7 +166,8 @@ class Store:
         self.data.link_deadlines(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
         self.data.keeps_raw = isinstance(number, int)
-        self.data.on_exposed = self._warn_exposed
+        # Not a method of ours: the collector does not look into `data`, and would miss that cycle.
+        self.data.on_exposed = partial(HandlerWarnings().warn, warning=DECODED_VALUES)
         self.removed = 0  # expired keys that `remove_due` has removed; digests include this
         self.now_ms = 0
         self.entry_ms = 0  # the time of the last entry; a read may have moved `now_ms` past it
@@ -645,9 +651,6 @@ class Store:
             return Dump(self.data, self.deadlines, {}, {}, watches, None)
         libraries = self.libraries.dump()
         return Dump(self.data, self.deadlines, self.scripts, libraries, watches, self.databases)
-
-    def _warn_exposed(self) -> None:
-        self.databases.warnings.warn(self.tracker.handler, DECODED_VALUES)
 
     def load_item(self, key: Key, code: int, value: Any, deadline: int | None) -> None:
         """Load one item from `dump_items`. Items must be loaded in their original order.
