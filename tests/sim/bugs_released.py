@@ -46,7 +46,7 @@ RELEASED: Final[list[Bug]] = [
             "self._receive_all()",
             "return self._receive_all()",
         ),
-        seeds=5,
+        seeds=6,
     ),
     bug(
         "wait-drops-answer",

@@ -134,7 +134,11 @@ class Progress:
             self.spared.is_full = simulation.leader() is not self.spared
         while world.now < began + TROUBLE_SECONDS:
             world.run(world.now + PROBE_SECONDS)
-            waited = world.now - self.answered_at
+            since = self.answered_at
+            if name == "bad calls":  # the call first waits its turn, and so do the probes behind it
+                hangs = [at for at in simulation.nemesis.hung_at.values() if at >= began]
+                since = max(since, min(hangs, default=began))
+            waited = world.now - since
             seconds_max = OUTAGE_SECONDS.get(name, STUCK_SECONDS)
             require(waited < seconds_max, "one node's trouble does not stop the others", name)
         lost = sum(

@@ -269,8 +269,9 @@ class SimSnapshotWriter(SnapshotWriter):
         self._meta, self._path = meta, path
         try:
             frozen = copy.deepcopy(list(items()))  # later commands change hashes in place
-        except RaftException as error:
-            if not self.target:  # only the discarded data of a repair may fail to encode
+        except (RaftException, MemoryError) as error:  # either ends only the real child
+            # Only the discarded data of a repair may fail to encode.
+            if isinstance(error, RaftException) and not self.target:
                 raise
             self._is_writing = False
             self._finish(str(error))
