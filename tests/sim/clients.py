@@ -10,7 +10,15 @@ from pyraft_fast._commands.state.rules import HASHED_REPEATS
 from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast.errors import SURELY_NOT, Forgotten, OutOfMemory, RaftException, TooLate, Uncertain
+from pyraft_fast.errors import (
+    SURELY_NOT,
+    Forgotten,
+    OutOfMemory,
+    RaftException,
+    TooLate,
+    Uncertain,
+    fatal_errors,
+)
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import parse_level
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge
@@ -214,7 +222,8 @@ class Clients:
         def enter(*words: Any) -> None:
             if service.front.gate.unavailable() is None and service.host.store.level > 1:
                 call = Call(list(words), SYSTEM_OFFSET, Future(words))
-                service.shard.proposer.write(call, list(words), SYSTEM_OFFSET)
+                with fatal_errors():  # as in a connection's turn
+                    service.shard.proposer.write(call, list(words), SYSTEM_OFFSET)
 
         enter(WATCH, name, keys, True)
         machine.serving.after(self.random.uniform(0.0, 0.3), enter, EXEC, name, writes)

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec.msgpack import decode
+
 from pyraft_fast._commands.state import rules
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.call_watch import POLL_SECONDS
@@ -231,8 +233,11 @@ def _tests_timer(machine: Machine) -> bool:
 
 
 def _has_timers(machine: Machine) -> bool:
-    fields = machine.service.timers.counts if machine.is_up else ()
-    return any(one["waiting"] for one in fields if one["field"] == "office.timers")
+    """A timer that always raises is kept for good, and does not count."""
+    if not machine.is_up:
+        return False
+    timers = machine.host.store.databases.enter("office.timers").data.values()
+    return any("raise" not in decode(timer)["arguments"] for timer in timers)
 
 
 def _health(answers: dict[Machine, Future]) -> str:
