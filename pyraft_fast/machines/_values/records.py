@@ -328,6 +328,8 @@ def has_fields_in_dict(cls: Any) -> bool:
     for base in cls.__mro__[:-1]:  # all built-in bases have one of these
         if vars(base).keys() & {"__new__", "__getattribute__"}:
             return False
+        if "__dict__" in vars(base) and not inspect.isgetsetdescriptor(vars(base)["__dict__"]):
+            return False
     declared = [inspect.getattr_static(cls, field.name, None) for field in slots_of(cls)]
     return not any(map(inspect.isdatadescriptor, declared))
 
