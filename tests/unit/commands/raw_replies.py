@@ -5,7 +5,7 @@ import socket
 
 from pyraft_fast._native._resp import ReplyParser, encode_command
 
-# Where an error was raised. This is unknown after `return f()`, since that is a tail call.
+# The position of an error. It is unknown after `return f()`, since that is a tail call.
 PLACE = re.compile(rb" script: \w+, on @user_script:\d+.|(?<=-ERR )user_script:\d+: ")
 
 
