@@ -273,9 +273,9 @@ class Order:
 
     def fields_for_get(self) -> int:
         """Before key ranges, `get((1, 2))` found nothing in an index by key, instead of raising."""
-        transaction = self.indexer.table.transaction
-        is_earlier = not transaction.rules.has_key_ranges and transaction.is_replicated_write()
-        return 1 if is_earlier and self.entries.layout.is_by_key else self.field_count
+        if self.entries.layout.is_by_key and not self.indexer.has_key_ranges():
+            return 1
+        return self.field_count
 
     def _warn(self, text: str) -> None:
         command = self.indexer.table.transaction.command

@@ -363,6 +363,11 @@ class Indexer(View):
         transaction = self.table.transaction
         return not transaction.rules.has_exact_queries and transaction.is_replicated_write()
 
+    def has_key_ranges(self) -> bool:
+        """Whether the running command may ask an index by key for a value or range."""
+        transaction = self.table.transaction
+        return transaction.rules.has_key_ranges or not transaction.is_replicated_write()
+
     def prepare(self, order: Entries) -> None:
         """Make an index usable for the running command. Raises TryAgain."""
         table = self.table

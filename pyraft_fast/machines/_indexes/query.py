@@ -112,8 +112,7 @@ class Query:
 
     def _check_key_range(self) -> None:
         """Raise TypeError if this index by key can only be walked as a whole."""
-        transaction = self._table.transaction
-        if not transaction.rules.has_key_ranges and transaction.is_replicated_write():
+        if not self._indexer.has_key_ranges():
             raise TypeError("an index by key takes no value or range; look the key up in its dict")
         if not self._order.layout.queried:
             raise TypeError(
