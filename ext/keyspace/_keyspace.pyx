@@ -329,6 +329,9 @@ cdef class KeyTracker:
         copy = copy_of(value, &left, self.read_copier)
         if PyDict_Size(self.read_copies) < KEYS_MAX:
             self.read_copies[key] = copy
+            # `items()` has digested the original, and a copy lacks the deadlines of its fields.
+            if type(copy) is not type(value) and key in self.fetched:
+                self.fetched[key] = checked(copy)
         return copy
 
     cdef inline bint is_sealed(self) noexcept:

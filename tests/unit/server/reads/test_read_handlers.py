@@ -96,6 +96,7 @@ def test_a_read_that_changes_a_value_in_place_is_reported(tmp_path: Path, name: 
 def test_a_read_that_changes_nothing_is_allowed(tmp_path: Path, name: str) -> None:
     with running(tmp_path) as node, node.client() as client:
         node.in_loop(lambda: filled(node))
+        assert client.ask("HSET hash a 1", "HEXPIRE hash 999 FIELDS 1 a") == [1, [1]]
         before = seen(node)
         node.worker.handler["peek"] = [lambda node, words: str(HARMLESS[name](node)), "r", 0, 0]
         for _ in range(17):
