@@ -37,6 +37,7 @@ from pyraft_fast._commands.fingerprint import (
     unwrapped,
 )
 
+DECORATORS_MAX: Final = 50  # around one command
 IMPORTS_MAX: Final = 5  # re-exports followed to find a constant
 # A method with another decorator, such as a validator, may run without being named.
 CALLED_BY_NAME: Final = frozenset({"cached_property", "classmethod", "property", "staticmethod"})
@@ -59,6 +60,8 @@ def reach_of(function: Callable[..., object], machine: type | None = None) -> in
     function = bare(function)
     functions = unwrapped(function)
     if not functions or tree_of(functions[0]) is None:
+        functions = _decorated(function)
+    if not functions:
         return 0
     reach = Reach(package((machine or functions[0]).__module__), machine)
     for wrapped in functions:
@@ -66,6 +69,27 @@ def reach_of(function: Callable[..., object], machine: type | None = None) -> in
     owner = getattr(function, "__self__", None if isinstance(function, FunctionType) else function)
     reach.add_value(machine or type(owner))
     return reach.finish() % (2**32 - 1) + 1
+
+
+def _decorated(function: Any) -> list[FunctionType | type]:
+    """The program's functions in a stack of decorators, innermost first, if all have their source.
+
+    `functools.wraps` gives a wrapper the module of the function inside, where its source is not.
+    """
+    found: list[FunctionType | type] = []
+    home = package(getattr(function, "__module__", None))
+    for _ in range(DECORATORS_MAX):
+        function = getattr(function, "__func__", function)
+        if type(function) is FunctionType:
+            defined = FunctionType(
+                function.__code__, function.__globals__, closure=function.__closure__
+            )
+            if is_program(defined.__module__, home):
+                found.insert(0, defined)
+        function = getattr(function, "__wrapped__", None)
+        if function is None:
+            break
+    return found if all(map(tree_of, found)) else []
 
 
 class Reach:

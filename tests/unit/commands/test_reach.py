@@ -17,6 +17,18 @@ from decimal import Decimal
 BASE = 2
 FEE = Decimal("0.5") * BASE
 TAX = 19
+
+from functools import wraps
+def capped(method):
+    @wraps(method)
+    def wrapper(*args, **kwargs):
+        return min(method(*args, **kwargs), 7000)
+    return wrapper
+
+from contextlib import contextmanager
+@contextmanager
+def traced():
+    yield
 """
 ORDER = """
 @dataclass
@@ -147,6 +159,16 @@ def test_a_change_that_the_command_reaches_counts(measure: Measure, change: str)
 @pytest.mark.parametrize("change", HARMLESS)
 def test_a_change_that_alters_no_outcome_does_not_count(measure: Measure, change: str) -> None:
     assert 0 != measure(*HARMLESS[change]) == measure()
+
+
+@pytest.mark.parametrize("decorators", ["capped", "traced()", "traced() capped", "capped traced()"])
+def test_decorators_of_other_modules_hide_no_change(measure: Measure, decorators: str) -> None:
+    lines = "".join(f"    @rates.{name}\n" for name in decorators.split())
+    decorate = "    def price", f"{lines}    def price"
+    before = measure(decorate)
+    assert 0 != measure(decorate, ("- self.DISCOUNT", "+ self.DISCOUNT")) != before
+    assert measure(decorate, ("# it must exist", "")) == before
+    assert (measure(decorate, ("7000", "8000")) != before) == ("capped" in decorators)
 
 
 def test_the_name_of_the_module_does_not_count(measure: Measure) -> None:
