@@ -29,7 +29,7 @@ from pyraft_fast.errors import program_frames
 
 T = TypeVar("T")
 DEFINITIONS_MAX: Final = 500  # how many definitions we follow from one handler
-_OTHERS: Final = tuple(
+LIBRARY_FOLDERS: Final = tuple(
     path
     for name in ("stdlib", "platstdlib", "purelib", "platlib")
     if (path := sysconfig.get_paths().get(name))
@@ -117,7 +117,7 @@ def is_program(module: str, home: str) -> bool:
     path = file_of(module)
     if not path or package(module) == "pyraft_fast":
         return False
-    return package(module) == home or not path.startswith(_OTHERS)
+    return package(module) == home or not path.startswith(LIBRARY_FOLDERS)
 
 
 def is_own_exception(error: BaseException) -> bool:
@@ -250,7 +250,7 @@ def _attribute(module: ModuleType, name: str) -> object:
 
 def _has_source(module: ModuleType) -> bool:
     path = file_of(module.__name__)
-    return path.endswith(".py") and not path.startswith(_OTHERS)
+    return path.endswith(".py") and not path.startswith(LIBRARY_FOLDERS)
 
 
 @lru_cache(maxsize=256)

@@ -18,7 +18,7 @@ import sys
 import zlib
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from copy import deepcopy
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from importlib.util import resolve_name
 from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
@@ -57,18 +57,25 @@ def reach_of(function: Callable[..., object], machine: type | None = None) -> in
 
     `machine` is the class of a machine's command.
     """
+    reach = follow(function, machine)
+    return 0 if reach is None else sum(reach.checksums) % (2**32 - 1) + 1
+
+
+def follow(function: Callable[..., object], machine: type | None = None) -> Reach | None:
+    """Find all that a command reaches. Returns None if its source is unavailable."""
     function = bare(function)
     functions = unwrapped(function)
     if not functions or tree_of(functions[0]) is None:
         functions = _decorated(function)
     if not functions:
-        return 0
+        return None
     reach = Reach(package((machine or functions[0]).__module__), machine)
     for wrapped in functions:
         reach.add_definition(wrapped)
     owner = getattr(function, "__self__", None if isinstance(function, FunctionType) else function)
     reach.add_value(machine or type(owner))
-    return reach.finish() % (2**32 - 1) + 1
+    reach.finish()
+    return reach
 
 
 def _decorated(function: Any) -> list[FunctionType | type]:
@@ -98,24 +105,38 @@ class Reach:
     def __init__(self, home: str, machine: type | None) -> None:
         self._home = home
         self._machine_bases = () if machine is None else machine.__mro__  # including plain mixins
-        self._checksums: set[int] = set()
+        self.checksums: set[int] = set()
+        self.sources: list[tuple[ast.AST, Scope]] = []
         self._seen: set[Any] = set()
         self._waiting: list[tuple[str, ast.AST, Scope]] = []
         self._attributes: set[tuple[str, bool]] = set()  # (name, whether of a record)
         self._members: list[tuple[str, ast.AST, Scope]] = []  # they count once they are named
 
-    def finish(self) -> int:
-        """Follow all names, and return the sum of the checksums of what they lead to."""
-        while self._waiting and len(self._checksums) < DEFINITIONS_MAX:
+    def finish(self) -> None:
+        """Follow all names, and collect the checksums of what they lead to."""
+        while self._waiting and len(self.checksums) < DEFINITIONS_MAX:
             waiting, self._waiting = self._waiting, []
             for name, tree, scope in waiting:
                 text = f"{name} {serialized(Resolver(self, scope, tree).visit(deepcopy(tree)))}"
-                self._checksums.add(zlib.crc32(text.encode("utf-8", "surrogatepass")))
+                self.checksums.add(zlib.crc32(text.encode("utf-8", "surrogatepass")))
+                self.sources.append((tree, scope))
             members, self._members = self._members, []
             for member in members:
                 is_named = (member[0], member[2].is_record) in self._attributes
                 (self._waiting if is_named else self._members).append(member)
-        return sum(self._checksums)
+
+    def lacks(self, function: FunctionType) -> bool:
+        """Whether a function belongs to the program, and was not reached."""
+        wanted = tree_of(function) if self.is_own(function.__module__) else None
+        return wanted is not None and wanted not in self._nodes
+
+    @cached_property
+    def _nodes(self) -> set[ast.AST]:
+        return {node for tree, _ in self.sources for node in ast.walk(tree)}
+
+    def lacks_methods(self) -> bool:
+        """Whether a class that was reached has methods that were not."""
+        return any(isinstance(tree, FUNCTIONS) for _, tree, _ in self._members)
 
     def add_attribute(self, name: str, may_be_machine: bool) -> None:
         """Reached code uses an attribute of this name."""

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.handlers.dynamic_code import warn_of_dynamic_code
 from pyraft_fast._commands.handlers.key_layouts import layout_of
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.spec import WRITE, CommandSpec, declared, spec_for
@@ -103,6 +104,8 @@ class Functions:
         stated = declared(function).stated
         if stated is None:
             now = [(meaning_of(function, 1, False), function)]
+            if not spec.machine:
+                warn_of_dynamic_code(spec.name, function)
         else:
             functions = {**stated.earlier, stated.number: function}
             now = [
