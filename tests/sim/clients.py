@@ -36,6 +36,7 @@ ONCE_SHARE = 0.3  # the share of writes that are retried until they are answered
 LINEARIZABLE = "linearizable"
 JUDGED = (LINEARIZABLE, "lease")  # levels whose reads must be linearizable with all writes
 LONG_SECONDS = 1.5  # the longest gap between two long values
+WATCH_SECONDS = 0.3  # the longest time from a WATCH to its EXEC
 SCRIPT = """
     local now, drawn = redis.call('time'), math.random(100)
     redis.call('sadd', KEYS[1], ARGV[1], drawn)
@@ -226,7 +227,7 @@ class Clients:
                     service.shard.proposer.write(call, list(words), SYSTEM_OFFSET)
 
         enter(WATCH, name, keys, True)
-        machine.serving.after(self.random.uniform(0.0, 0.3), enter, EXEC, name, writes)
+        machine.serving.after(self.random.uniform(0.0, WATCH_SECONDS), enter, EXEC, name, writes)
 
     def _enter(self, pending: Pending) -> None:
         words = [pending.kind, pending.key]

@@ -17,6 +17,7 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
 from pyraft_fast.future import Future
+from tests.sim.clients import WATCH_SECONDS
 from tests.unit.raft.invariants import require
 
 if TYPE_CHECKING:
@@ -111,6 +112,7 @@ class Diverging:
         size = min(self.random.choice((1, 2, len(members))), len(members))
         kind = self.random.choice(sorted(DRAWS))
         is_live = len(members) > 1 and self.random.random() < 0.6
+        world.run(world.now + WATCH_SECONDS)  # or the fault could strike the SPOP of a late EXEC
         self._upgrade()
         self.victims = self.random.sample(members, size)
         if is_live:

@@ -25,7 +25,7 @@ BUGS = {
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
     "nothing is suspended": (f"{_REPAIR}_declare", "= self._culprit()", '= ""'),
     "lost data are waited for": (f"{_RELOAD}_choose", "and isinstance(error, Overruled)", "and 0"),
-    "the advice names no command": (f"{_RELOAD}_choose", "if best.rank:", "if False:"),
+    "the advice names no command": (f"{_RELOAD}_choose", "if best.rank and", "if False and"),
 }  # fmt: skip
 
 
