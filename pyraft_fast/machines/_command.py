@@ -137,7 +137,7 @@ class MachineCommand:
         """The parser of an argument while its command runs. A write's were checked before."""
         if not method.is_write:
             return parameter.read if parameter.intake is None else parameter.intake.accept
-        if not parameter.form.classes:
+        if not parameter.form.has_records:
             return parameter.read
         return keeping_unknown(parameter.read, parameter.form, self._transaction.note_unknown)
 

@@ -251,7 +251,7 @@ class TimerTable(StoredDict):
         values = self._arguments(command, decode(encode(words)))
         for form, at in _with_records(self._writes[command], words):
             if form.traits.has_defaults:
-                unknown.note(None, form, words[at], values[at])
+                unknown.note(form, words[at], values[at])
                 data = decode(encode(form.plain(values[at])))
                 words[at] = unknown.restore(None, form, data, values[at])
         return stored if timer == decode(stored) else encode(timer)
@@ -279,7 +279,7 @@ class TimerTable(StoredDict):
             arguments = self._arguments(timer.command, timer.arguments)
             method = self._writes[timer.command]
             for form, at in _with_records(method, timer.arguments):
-                self.transaction.note_unknown(None, form, timer.arguments[at], arguments[at])
+                self.transaction.note_unknown(form, timer.arguments[at], arguments[at])
             check_finished(self._functions[timer.command](machine, *arguments))
         except Unavailable as refusal:  # the leader would take it for an outage, and try at once
             raise CommandError(str(refusal)) from refusal
@@ -424,7 +424,7 @@ def _with_records(method: Any, words: list[Any]) -> Iterator[tuple[ValueType, in
     """The types and positions of the arguments that may have fields."""
     forms = method.forms
     for at, word in enumerate(words):
-        if isinstance(word, dict | list) and (form := forms[min(at, len(forms) - 1)]).classes:
+        if isinstance(word, dict | list) and (form := forms[min(at, len(forms) - 1)]).has_records:
             yield form, at
 
 

@@ -6,7 +6,7 @@ import base64
 import json
 import sys
 from collections.abc import Iterator
-from datetime import date, time, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
@@ -72,6 +72,11 @@ class Column:
         self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, Foreign)), None)
         is_number = self._foreign is not None and _is_integer(self._foreign)
         self.is_sorted_as_text = self._foreign is not None and not is_number
+        if self._foreign is not None and _is_time(self._foreign):
+            self._foreign.place.warn_once(
+                "an index sorts this class of times as text, which is not the order of their "
+                "instants. Declare datetime itself, or index a property that returns .timestamp()"
+            )
         # A value that such a field cannot read, like a newer member, equals none that it can.
         is_top_level = len(self.path) <= 1 and self.split is None and not self.has_property
         self.is_label = is_top_level and all(_is_label(leaf) for leaf, _ in leaves)
@@ -137,6 +142,10 @@ def count_equal(low: Any, high: Any) -> int:
 
 def _is_integer(codec: Foreign) -> bool:
     return isinstance(codec.cls, type) and issubclass(codec.cls, int)
+
+
+def _is_time(codec: Foreign) -> bool:
+    return isinstance(codec.cls, type) and issubclass(codec.cls, datetime)
 
 
 def _kinds(codec: Codec) -> Iterator[type]:

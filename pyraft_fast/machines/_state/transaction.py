@@ -32,7 +32,6 @@ from pyraft_fast.machines._state.views import View
 from pyraft_fast.machines._values.growth import LARGE_BYTES_MIN
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.unknown_fields import (
-    Place,
     UnknownFields,
     rewritten,
     without_dropped,
@@ -214,9 +213,9 @@ class MachineTransaction:
                 else:
                     view.put(view.store)
 
-    def note_unknown(self, place: Place | None, form: ValueType, data: Any, value: Any) -> None:
+    def note_unknown(self, form: ValueType, data: Any, value: Any) -> None:
         """The running write has an argument whose data may have fields of another release."""
-        self.track_unknown().note(place, form, data, value)
+        self.track_unknown().note(form, data, value)
 
     def track_unknown(self) -> UnknownFields:
         """Keep track of the running write's records, since some have unknown fields."""
@@ -411,10 +410,10 @@ class StoreView:
                 # This command would not store the default.
                 self.refuse_incomplete(f"{self.title}[{name!r}]", name)
         if self.overlay is not None:
-            if notes.has_unknown or (self.transaction.has_unknown and form.classes):
+            if notes.has_unknown or (self.transaction.has_unknown and form.has_records):
                 # Decoding it again spares all other writes the bookkeeping.
                 value = self.transaction.track_unknown().fetch((self.title, name), form, stored)
-            elif form.is_fixed and form.classes:
+            elif form.is_fixed and form.has_records:
                 self.transaction.fetched.append((form, value))
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
@@ -435,7 +434,7 @@ class StoreView:
         """Add a held value to the transaction's `fetched`, unless the command has set it."""
         if self.overlay is not None and name in self.held and name not in self.set_names:
             form = self.codec_of(name)
-            if form.classes:
+            if form.has_records:
                 self.transaction.fetched.append((form, self.held[name]))
                 self.remembered.add(id(self.held[name]))
 
@@ -536,13 +535,13 @@ class StoreView:
 
     def _kept_on_stage(self, form: ValueType, name: str, value: Any, before: Any) -> Any:
         """Encode a value together with what only other releases can read of it."""
-        if form.classes and before is None and name not in self.removed:
+        if form.has_records and before is None and name not in self.removed:
             self._note_replaced(form, name)
         stored: Any = None
-        if not (form.classes and self.transaction.has_unknown):
+        if not (form.has_records and self.transaction.has_unknown):
             stored = self._encode(form, value, before)
         # After `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
-        if form.classes and self.transaction.has_unknown:
+        if form.has_records and self.transaction.has_unknown:
             place = (self.title, name)
             is_new = name in self.removed
             is_legacy = not self.transaction.rules.has_exact_values

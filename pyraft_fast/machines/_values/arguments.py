@@ -56,7 +56,7 @@ def keeping_unknown(
         notes.has_unknown = False
         value = read(word, True, notes)
         if notes.has_unknown:
-            note(None, form, form.data_in(word), value)
+            note(form, form.data_in(word), value)
         return value
 
     return read_noting
@@ -113,7 +113,7 @@ class ArgumentIntake:
             data = form.plain(value, not form.traits.takes_bytes)
             if notes.has_unknown:
                 unknown = UnknownFields()
-                unknown.note(None, form, form.data_in(word), value)
+                unknown.note(form, form.data_in(word), value)
                 data = unknown.restore(None, form, decode(encode(data)), value)
             return form.word_with(data) if form.traits.takes_bytes else PREPARED + encode(data)
         except (TypeError, ValueError, OverflowError) as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Iterator
+from datetime import datetime
 from enum import Enum
 from itertools import islice
 from typing import Any, Final, get_args, get_origin
@@ -16,6 +17,7 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
 )
 from pyraft_fast.machines._values.equality import is_comparable, is_same, loses_zone
+from pyraft_fast.machines._values.foreign_records import ForeignRecord, find_records
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import Purpose
@@ -50,6 +52,10 @@ class Foreign(Scalar):
         self._is_iterable = (get_origin(cls) or cls) is Iterable
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
+        types = [part.get("type") for part in models.schema_parts(self._adapter.core_schema)]
+        self._has_typed_dicts = "typed-dict" in types
+        self.has_records = self._has_typed_dicts or "model" in types or "dataclass" in types
+        self._has_iterators = "generator" in types
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:
@@ -68,7 +74,38 @@ class Foreign(Scalar):
         elif not (purpose.is_shown or purpose.is_key):
             with contextlib.suppress(ValidationError):  # the receiver reports that
                 self._check(value, data, purpose)
+        if self.has_records and purpose.is_stored and purpose.warns:
+            notices.warn_unchecked_records(self.place, title_of(self.cls))
+        if self.has_records and purpose.carrier is not None:
+            return self._with_unknown(value, data, purpose)
         return data
+
+    def _with_unknown(self, value: Any, data: Any, purpose: Purpose) -> Any:
+        """Add the fields of other releases, unless this one reads them.
+
+        A validator may take the former `title` for `subject`, and would undo each change to that.
+        """
+        whole = plain(data)
+        for codec, fields, record in find_records(whole, data, value, self._has_typed_dicts):
+            purpose.carrier.lowered(codec, record, fields)
+        if whole == data:
+            return data
+        with contextlib.suppress(ValidationError):
+            if is_same(self._value_of(plain(data), purpose), self._value_of(plain(whole), purpose)):
+                return whole
+        return data
+
+    def records_in(self, data: Any, value: Any) -> Iterator[tuple[ForeignRecord, Any, Any]]:
+        """The codec, data and object of each record in a value that was read from these data."""
+        return find_records(data, self._rewritten(data, value), value, self._has_typed_dicts)
+
+    def _rewritten(self, data: Any, value: Any) -> Any:
+        """The data as this release writes them, or None if it cannot."""
+        try:
+            # Writing uses up an iterator, so that takes a second copy.
+            return self._written(self._validated(plain(data)) if self._has_iterators else value)
+        except (TypeError, ValidationError):
+            return None
 
     def _data_of(self, value: Any, purpose: Purpose) -> Any:
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
@@ -87,13 +124,14 @@ class Foreign(Scalar):
 
     def _check(self, value: Any, data: Any, purpose: Purpose) -> None:
         """Raise TypeError unless the data give the value back."""
-        back = self.lift(plain(data), purpose)  # on a copy, which a validator may change
-        if purpose.warns and type(data) is not str and loses_zone(value, back):
-            notices.warn_zone_lost(self.place, "declare a list or a dict, which keep a ZoneInfo")
+        back = self._value_of(plain(data), purpose)  # on a copy, which a validator may change
+        if purpose.warns and loses_zone(value, back):
+            better = "datetime itself" if isinstance(value, datetime) else "a list or a dict"
+            notices.warn_zone_lost(self.place, f"declare {better} to keep a ZoneInfo")
         if is_same(value, back):
             return
         if self._is_input_for(value, back, purpose):
-            again = self.lift(self._data_of(back, purpose), purpose)
+            again = self._value_of(self._data_of(back, purpose), purpose)
             if is_same(back, again):
                 if purpose.is_stored and purpose.warns:
                     notices.warn_parsed(self.place, type(value).__name__, title_of(self.cls))
@@ -114,13 +152,28 @@ class Foreign(Scalar):
         """Refuse what release 0.6 refuses, which compares no texts and no secrets."""
         if hasattr(value, "get_secret_value") or (self.is_text and type(data) is str):
             if purpose.is_strict:
-                self.lift(data, purpose)
+                self._value_of(data, purpose)
         elif purpose.is_stored:
-            back = self.lift(data, purpose)
+            back = self._value_of(data, purpose)
             if is_comparable(value) and back != value and back == back:  # not NaN
                 raise _changed(value, back)
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
+        value = self._value_of(data, purpose)
+        if self.has_records and purpose.takes_notes:
+            self._note_unknown(data, value, purpose)
+        return value
+
+    def _note_unknown(self, data: Any, value: Any, purpose: Purpose) -> None:
+        if purpose.carrier is None and self._rewritten(data, value) == data:
+            return
+        for codec, fields, record in self.records_in(data, value):
+            unknown = codec.unknown_in(fields)
+            purpose.has_unknown |= bool(unknown)
+            if purpose.carrier is not None:
+                purpose.carrier.lifted(codec, record, unknown)
+
+    def _value_of(self, data: Any, purpose: Purpose) -> Any:
         if self._enum_members and not purpose.is_legacy and repr(data) in self._enum_members:
             return self._enum_members[repr(data)]
         value = self._validated(data)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from copy import deepcopy
 from datetime import date, datetime
@@ -146,17 +146,23 @@ def has_own_output(cls: Any) -> bool:
 
 @lru_cache(maxsize=1024)
 def _has_own_output(cls: Any) -> bool:
-    pending = [cls.__pydantic_core_schema__] if is_validated(cls) else []
+    parts = schema_parts(cls.__pydantic_core_schema__) if is_validated(cls) else ()
+    return any(part.get(key) for part in parts for key in OUTPUT_KEYS)
+
+
+def schema_parts(schema: Any) -> Iterator[dict[Any, Any]]:
+    """All dicts in a core schema, each once."""
+    pending = [schema]
     seen: set[int] = set()
     for part in pending:
         if id(part) in seen:
             continue
         seen.add(id(part))
-        if isinstance(part, dict) and any(map(part.get, OUTPUT_KEYS)):
-            return True
-        if isinstance(part, dict | list | tuple):
-            pending += part.values() if isinstance(part, dict) else part
-    return False
+        if isinstance(part, dict):
+            yield part
+            pending += part.values()
+        elif isinstance(part, list | tuple):
+            pending += part
 
 
 def output_of(value: Any) -> Any:

@@ -113,6 +113,16 @@ def warn_used_up(place: Place, kind: str) -> None:
     place.warn_once("a %s is an iterator, which storing uses up: declare a list", kind)
 
 
+def warn_unchecked_records(place: Place, declared: str) -> None:
+    """Report records whose fields the catalog does not list."""
+    place.warn_once(
+        "%s is stored as pydantic's JSON, so a release that changes its records is not checked, "
+        "and Stored has no effect: a renamed field would read as its default. Keep records in a "
+        "list or a dict",
+        declared,
+    )
+
+
 def warn_deleted(place: Place) -> None:
     """Report a private attribute whose default a load would restore."""
     place.warn_once("it was deleted, but comes back with its default: make it a field")

@@ -25,6 +25,8 @@ class Traits:
         self.enums = {info.cls for info in infos if isinstance(info, kinds.EnumType)}
         self.has_fallbacks = any(cls._missing_.__module__ != "enum" for cls in self.enums)
         self.classes = tuple(record.cls for record in records)
+        foreign = [part for part in parts if isinstance(part, Foreign)]
+        self.has_records = bool(records) or any(part.has_records for part in foreign)
         self.has_parts = not isinstance(codec, Scalar)
         self.is_mutable = any(part.is_mutable for part in parts)
         # A program can change its frozen records with `object.__setattr__`. Ours are left alone.
@@ -33,7 +35,7 @@ class Traits:
             for cls in self.classes
         )
         # Changes inside such a value show only when it is encoded.
-        self.is_opaque = any(isinstance(part, Foreign) and part.is_mutable for part in parts)
+        self.is_opaque = any(part.is_mutable for part in foreign)
         self.is_foreign = any(part.is_foreign or _has_own_tags(part) for part in parts)
         self.has_validators = has_validators or any(isinstance(r, PydanticCodec) for r in records)
         self.has_defaults = any(field.has_default for field in fields)

@@ -18,7 +18,6 @@ objects, or `Order(**vars(order))` would fail.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -76,7 +75,6 @@ class UnknownFields:
     def clear(self) -> None:
         """Forget the write that has ended."""
         self.items: dict[Place, Item] = {}
-        self.met: dict[Place, set[FieldName]] = {}  # the items that have unknown fields
         self._originals: dict[int, Original] = {}  # by the id of the record
         self._names: dict[type, set[FieldName]] = {}  # of the unknown fields of each class
         self._notices: dict[Notice, str] = {}  # each with the first item that it concerns
@@ -84,7 +82,6 @@ class UnknownFields:
         self._by_contents: dict[tuple[type, bytes], Fields | None] = {}
         self._unlisted: list[Original] = []
         self._unlisted_items: list[Item] = []
-        self._source: Place | None = None  # of the item that is being decoded
         # The item that is being encoded, and the one whose key it takes.
         self._place: Place | None = None
         self._value: Any = None
@@ -94,22 +91,20 @@ class UnknownFields:
 
     def fetch(self, place: Place, form: ValueType, stored: bytes) -> Any:
         """Decode an item, and remember its records. Raises ValidationError."""
-        self._source = place
         item = Item(form, stored, form.fetch(stored, self._encoding))
         self.items[place] = item
         self._unlisted_items.append(item)
         return item.value
 
-    def note(self, place: Place | None, form: ValueType, data: Any, value: Any) -> None:
+    def note(self, form: ValueType, data: Any, value: Any) -> None:
         """Remember the records of a value that was made from these data, such as an argument."""
-        self._source = place
         for record in records_in(form.codec, data, value):
             self.lifted(record.codec, record.value, record.unknown)
 
     def note_plain(self, form: ValueType, value: Any) -> None:
         """Remember the records of a value that had no unknown fields, and may have changed."""
         with suppress(*NOT_STORABLE):  # the write may still put it right
-            self.note(None, form, decode(encode(form.root.lower(value, ENCODE))), value)
+            self.note(form, decode(encode(form.root.lower(value, ENCODE))), value)
 
     def lifted(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
         """Remember one record."""
@@ -117,15 +112,6 @@ class UnknownFields:
         self._unlisted.append(original)
         if unknown:
             self._names.setdefault(codec.cls, set()).update(unknown)
-            if self._source is not None:
-                self.met.setdefault(self._source, set()).update(unknown)
-
-    def paths(self, place: Place) -> Iterator[str]:
-        """The unknown fields of an item in `met`, such as ".lines[].discount" or "[2]"."""
-        form, stored, _ = self.items[place]
-        for record in records_in(form.codec, decode(stored), form.fetch(stored)):
-            for name in record.unknown:
-                yield f"{record.path}[{name}]" if record.codec.is_array else f"{record.path}.{name}"
 
     # Storing
 

@@ -15,7 +15,7 @@ cdef class ValueType:
     cdef public str title
     cdef public tuple classes
     cdef public bint is_simple, is_fixed, has_limits, has_generated, has_enums, escapes_null
-    cdef public bint has_fallbacks
+    cdef public bint has_fallbacks, has_records
     cdef bint _has_zones
 
     @cython.locals(text=str)

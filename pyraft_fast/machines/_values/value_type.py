@@ -86,6 +86,7 @@ class ValueType:
         traits = self.traits = Traits(self.codec, builder.has_validators)
         _check_missing(where, traits)
         self.classes = traits.classes
+        self.has_records = traits.has_records
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
         self.is_simple: bool = self.declared.kind in SIMPLE
         self.is_fixed: bool = self.is_frozen and not traits.may_be_forced  # no write can change it

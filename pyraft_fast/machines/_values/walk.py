@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast.machines._values.codecs import (
     Choice,
@@ -13,11 +13,13 @@ from pyraft_fast.machines._values.codecs import (
     RecordCodec,
     TupleCodec,
 )
+from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.rare_codecs import Tagged
 from pyraft_fast.machines._values.records import RecordField
 
+FOREIGN_STEP: Final = "[...]"  # to any depth in a type that only pydantic knows
 Part: TypeAlias = tuple[str, Codec, Any, Any]  # a step of the path, and its type, data and value
 
 
@@ -51,6 +53,9 @@ def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[
         yield Record(path, codec, data, value)
     if value is None:  # an element of a set that equals none, because its default is generated
         return
+    if isinstance(codec, Foreign) and codec.has_records:
+        for record in codec.records_in(data, value):
+            yield Record(path + FOREIGN_STEP, *record)
     for step, inner, inner_data, inner_value in _parts(codec, data, value):
         yield from records_in(inner, inner_data, inner_value, path + step)
 

@@ -85,19 +85,6 @@ def test_a_change_in_place_compares_and_walks_no_records(monkeypatch) -> None:
     assert release(New, old)(lambda m: [plan.owner for plan in m.log]) == ["ed", "di", "cy"]
 
 
-def test_a_write_tells_which_unknown_fields_it_has_fetched_or_replaced() -> None:
-    def write(m: Any) -> Any:
-        m.t["a"] = Old(m.log[0].name)
-        m._work.settle()
-        unknown = m._work.unknown
-        return {place: (names, {*unknown.paths(place)}) for place, names in unknown.met.items()}
-
-    assert rolled_back()(write) == {
-        ("m", "log"): ({"owner"}, {"[].owner"}),
-        ("m.t", "a"): ({"owner"}, {".owner"}),
-    }
-
-
 def test_a_named_tuple_keeps_its_unknown_positions() -> None:
     class Short(NamedTuple):
         name: str

@@ -14,6 +14,8 @@ import pytest
 from pydantic import BaseModel, HttpUrl, TypeAdapter
 from pydantic_core import core_schema
 
+from pyraft_fast import Index
+from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import form_of, model, sent, stored
 
 URL = TypeAdapter(HttpUrl).validate_python("https://example.org/a")
@@ -32,6 +34,18 @@ class Seasonal(tzinfo):
         return "Seasonal"
 
 
+class Moment(datetime):
+    """A class of times with its own schema, like pendulum's."""
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
+        return core_schema.datetime_schema()
+
+
+class Step(BaseModel):
+    tries: int = 0
+
+
 def at(zone: tzinfo) -> datetime:
     return datetime(2026, 3, 1, 9, tzinfo=zone)
 
@@ -48,6 +62,8 @@ OFFSET = at(timezone(timedelta(hours=1)))
         (Any, {"due": BERLIN}, "declare datetime"),
         (OrderedDict[str, datetime], OrderedDict(due=BERLIN), "declare a list or a dict"),
         (Iterable[tuple[int, datetime]], [(1, BERLIN)], "declare a list or a dict"),
+        (Moment, BERLIN, "declare datetime itself"),
+        (OrderedDict[str, Step], OrderedDict(first=Step()), "Keep records in a list or a dict"),
         (Any, {Decimal(1): 1}, "declare its own type"),
         (Sequence[int], (1, 2), "declare its own type"),
         (float, 2**53 + 1, "declare int"),
@@ -172,3 +188,10 @@ def test_an_iterator_is_reported(caplog) -> None:
     assert caplog.messages == [
         "test: a Numbers is an iterator, which storing uses up: declare a list"
     ]
+
+
+@pytest.mark.parametrize("kind", [Moment, datetime])
+def test_an_index_that_sorts_times_as_text_is_reported(caplog, kind: Any) -> None:
+    row = make_dataclass("Run", [("start", kind)])
+    Bench(machine({"t": dict[int, row], "by_start": Index[row]}, {"by_start": Index("t", "start")}))
+    assert caplog.text.count("Run.start: an index sorts") == (kind is Moment)

@@ -1,0 +1,111 @@
+"""Records inside a type that only pydantic knows keep the fields of other releases."""
+
+from collections import OrderedDict
+from collections.abc import Iterable
+from copy import deepcopy
+from dataclasses import make_dataclass
+
+import pytest
+from pydantic import BaseModel, Field, RootModel, create_model, model_validator
+from typing_extensions import NotRequired, TypedDict
+
+from pyraft_fast import write
+from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench, machine
+
+Old = create_model("Step", name=(str, ...))
+New = create_model("Step", name=(str, ...), owner=(str, ""))
+
+
+class OldKeys(TypedDict):
+    name: str
+
+
+class NewKeys(OldKeys):
+    owner: NotRequired[str]
+
+
+RECORDS = {
+    "model": (Old, New),
+    "dataclass": (
+        make_dataclass("Step", [("name", str)]),
+        make_dataclass("Step", [("name", str), ("owner", str, "")]),
+    ),
+    "TypedDict": (OldKeys, NewKeys),
+}
+
+
+def release(kind, before=None):
+    bench = Bench(machine({"t": dict[str, kind]}), before=before)
+    return bench if before else bench.migrate()
+
+
+def fields(record):
+    return record if isinstance(record, dict) else vars(record)
+
+
+@pytest.mark.parametrize("record", RECORDS)
+def test_unknown_fields_stay_with_their_record(record):
+    old, new = RECORDS[record]
+    first = release(OrderedDict[str, new])
+    steps = OrderedDict(a=new(name="a", owner="ann"), b=new(name="b", owner="bob"))
+    first(lambda m: m.t.update(run=steps))
+
+    def change(m):
+        steps = m.t["run"]
+        fields(steps["a"])["name"] = "changed"
+        steps["copy"] = deepcopy(steps["b"])
+        steps["moved"], steps["b"] = steps["b"], old(name="fresh")
+
+    second = release(OrderedDict[str, old], first)
+    second(change)
+    assert release(OrderedDict[str, new], second)(lambda m: m.t["run"]) == {
+        "a": new(name="changed", owner="ann"),
+        "b": new(name="fresh"),
+        "copy": new(name="b", owner="bob"),
+        "moved": new(name="b", owner="bob"),
+    }
+
+
+def test_they_are_found_in_lists_behind_aliases_and_in_root_models():
+    def kind(step):
+        stage = create_model("Stage", all_steps=(RootModel[list[step]], Field(alias="allSteps")))
+        return create_model("Run", stages=(Iterable[stage], ...), seen=(int, 0))
+
+    new = kind(New)
+    first = release(new)
+    steps = [{"name": "a", "owner": "ann"}, {"name": "b", "owner": "bob"}]
+    first(lambda m: m.t.update(run=new(stages=[{"allSteps": steps}])))
+    second = release(kind(Old), first)
+    second(lambda m: setattr(m.t["run"], "seen", 1))
+    second(lambda m: m.t["run"].stages[0].all_steps.root.pop(0))
+    run = release(new, second)(lambda m: m.t["run"])
+    assert (run.seen, run.stages[0].all_steps.root) == (1, [New(name="b", owner="bob")])
+
+
+def test_a_former_name_that_a_validator_reads_does_not_undo_a_change():
+    class Renamed(BaseModel):
+        title: str
+
+        @model_validator(mode="before")
+        @classmethod
+        def take_name(cls, data):
+            return {"title": data["name"]} if "name" in data else data
+
+    first = release(OrderedDict[str, Old])
+    first(lambda m: m.t.update(run=OrderedDict(a=Old(name="before"))))
+    second = release(OrderedDict[str, Renamed], first)
+    second(lambda m: setattr(m.t["run"]["a"], "title", "after"))
+    assert second(lambda m: m.t["run"]["a"].title) == "after"
+
+
+def test_a_newer_callers_field_is_stored_by_older_code():
+    def put(self, steps: OrderedDict[str, Old]) -> None:
+        self.t["run"] = steps
+
+    steps = {"a": {"name": "a", "owner": "ann"}}
+    kind = machine({"t": dict[str, OrderedDict[str, Old]]}, {"put": write(put)})
+    with Cluster(kind, nodes=1) as cluster:
+        cluster.command("m.put@1", steps)
+        assert decode(cluster.leader.node.store.databases.enter("m.t").data["run"]) == steps
