@@ -16,7 +16,7 @@ from tests.e2e.web_servers import WebServer
 pytestmark = pytest.mark.long
 
 PROGRAM = """
-import json, os, time
+import glob, json, os, time
 from pathlib import Path
 from pyraft_fast import Machine, raft, write
 
@@ -29,6 +29,8 @@ while f"hold-{kind}" in os.listdir():
 FEE = int(os.environ.get("FEE", 1))
 if Path(".env").is_file():
     FEE = int(Path(".env").read_text())
+for name in glob.glob("settings/*.txt"):
+    FEE = int(Path(name).read_text())
 try:
     from local_settings import FEE
 except ImportError:
@@ -59,6 +61,7 @@ class Site(WebServer):
         super().__init__(folder, "-m gunicorn shop:app -w 2 -b 127.0.0.1:PORT")
         self.http = f"127.0.0.1:{free_port()}"
         (folder / "shop.py").write_text(PROGRAM)
+        (folder / "settings").mkdir()
 
     def open(self) -> None:
         self.start(f"--dedicated --http {self.http}")
@@ -130,7 +133,12 @@ def test_the_shutdown_command_also_ends_a_successor(site: Site) -> None:
 
 @pytest.mark.parametrize(
     ("file", "text"),
-    [("local_settings.py", "FEE = 2"), (".env", "2"), ("gunicorn.conf.py", "raw_env = ['FEE=2']")],
+    [
+        ("local_settings.py", "FEE = 2"),
+        (".env", "2"),
+        ("settings/fee.txt", "2"),
+        ("gunicorn.conf.py", "raw_env = ['FEE=2']"),
+    ],
 )
 def test_writes_have_the_settings_of_the_new_workers(site: Site, file: str, text: str) -> None:
     site.open()
@@ -149,3 +157,14 @@ def test_new_workers_with_the_same_settings_keep_the_node(site: Site, configurat
     site.reload()
     site.wait_ready()
     assert site.owner() == owner
+
+
+def test_a_variable_counts_again_once_the_workers_agree_on_it(site: Site) -> None:
+    """They differ in a setting for a moment if it is corrected between two quick reloads."""
+    configuration = site.folder / "gunicorn.conf.py"
+    configuration.write_text(NUMBERED_WORKERS.replace("WORKER", "FEE"))
+    site.open()
+    eventually(lambda: "differ in FEE" in site.output.read_text())
+    configuration.write_text("raw_env = ['FEE=50']")
+    site.reload()
+    eventually(lambda: site.ask("GET", "/") == (200, [50, 50]))

@@ -66,17 +66,25 @@ def _version_of(path: str) -> str:
     return f"{status.st_ino} {status.st_size} {status.st_mtime_ns}"
 
 
+def _names_in(folder: str) -> set[str]:
+    try:
+        return set(os.listdir(folder)) - {"__pycache__"}
+    except (OSError, ValueError):
+        return set()
+
+
 class LoadedFiles:
     """The modules that this process runs from now on, and the files that it reads while importing.
 
-    Modules and files that it looks for in vain count too. Files that it also writes, such as logs
-    and caches, do not.
+    Modules and files that it looks for in vain count too, also with a pattern such as
+    `settings/*.py`. Files that it also writes, such as logs and caches, do not.
     """
 
     def __init__(self) -> None:
         self.importing_thread: int | None = threading.get_ident()  # only its reads count
         self._began_at = time.monotonic()
         self._versions: dict[str, str] = {}
+        self._listings: dict[str, set[str]] = {}  # by folder
         self._written: set[str] = set()
 
         def on_event(event: str, arguments: tuple[Any, ...]) -> None:
@@ -84,6 +92,8 @@ class LoadedFiles:
                 self._on_exec(arguments[0])
             elif event == "open" and self.importing_thread == threading.get_ident():
                 self._on_open(arguments[0], arguments[2])
+            elif event == "os.scandir" and self.importing_thread == threading.get_ident():
+                self._on_scan(arguments[0])
 
         sys.addaudithook(on_event)
         sys.meta_path.append(self)
@@ -143,6 +153,13 @@ class LoadedFiles:
             elif not (path.endswith(".pyc") or path.startswith(SYSTEM_FOLDERS)):
                 self._add(path)
 
+    def _on_scan(self, folder: object) -> None:
+        if isinstance(folder, (str, bytes, os.PathLike)) and len(self._listings) < LOADED_FILES_MAX:
+            with contextlib.suppress(OSError):  # the working directory is gone
+                path = os.path.abspath(os.fsdecode(folder))
+                if not f"{path}/".startswith(SYSTEM_FOLDERS):
+                    self._listings.setdefault(path, _names_in(path))
+
     def _add(self, path: str) -> None:
         if path not in self._versions and len(self._versions) < LOADED_FILES_MAX:
             self._versions[path] = _version_of(path)
@@ -154,4 +171,8 @@ class LoadedFiles:
         for path, version in self._versions.copy().items():
             if path not in self._written and _version_of(path) != version:
                 return path
+        for folder, names in self._listings.copy().items():
+            for name in _names_in(folder) - names:
+                if (path := os.path.join(folder, name)) not in self._written:
+                    return path
         return ""

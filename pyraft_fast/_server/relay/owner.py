@@ -86,9 +86,9 @@ class Owner:
 
     def note_reload(self) -> None:
         """Keep a rollout from taking a dedicated node's readiness for that of the next release."""
-        if not self._is_dedicated:
+        if self._succession is None:
             return
-        if self._newer_code is not None:
+        if self._succession.is_due.is_set():
             self.engine.reloading = REPLACING
         elif any(client.is_worker and not client.is_done for client in self.clients):
             self.engine.reloading = ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -19,6 +20,7 @@ from pyraft_fast._server.relay.program import NotImportable
 from pyraft_fast.errors import ConfigError, StartError
 
 SIBLING_SECONDS_MAX: Final = 2.0  # between the stamps of workers that were started together
+ALONE_SECONDS_MIN: Final = 10.0  # until then, the siblings of a lone worker may be starting
 
 
 class Succession:
@@ -29,6 +31,8 @@ class Succession:
         self._own = own
         self._files = files
         self._worker_variables = set(own.worker_variables)
+        self._workers = {own.worker_pid: own}  # only kept up if they differ in a variable
+        self._disagreed_at = time.monotonic()
         self._next: Request | None = None
         self.is_due = threading.Event()
         self.has_successor = False  # it has imported the program, and waits for the lock
@@ -38,17 +42,52 @@ class Succession:
         changed = "the code" if code.replaces(self._own.code) else self._files.changed_for(code)
         if not changed and request is not None:
             changed = self._changed_variable(request)
-        if changed and not self.is_due.is_set():
-            self._node.log_info(f"{changed} has changed, so a new process takes over the node")
-            if request is not None:
-                self._next = request._replace(worker_variables=sorted(self._worker_variables))
-            self.is_due.set()
+        if changed:
+            self._replace(changed, request)
+        elif request is not None and self._worker_variables:
+            self._workers[request.worker_pid] = request
         return bool(changed)
+
+    def check_worker_variables(self) -> None:
+        """Follow a variable again once the workers agree on it. Call this regularly.
+
+        After two quick reloads, a corrected setting looks like a worker's number at first.
+        """
+        if not self._worker_variables:
+            return
+        for pid in [*self._workers]:
+            if not is_running(pid):
+                del self._workers[pid]
+        workers = [*self._workers.values()]
+        agreed = {
+            name
+            for name in self._worker_variables.copy()
+            if len({worker.interpreter.environment.get(name) for worker in workers}) == 1
+        }
+        if not agreed:
+            self._disagreed_at = time.monotonic()
+            return
+        if len(workers) == 1 and time.monotonic() < self._disagreed_at + ALONE_SECONDS_MIN:
+            return
+        if names := sorted(agreed & self._differences(workers[-1])):
+            self._worker_variables.difference_update(names)
+            self._replace(f"the environment variable {names[0]}", workers[-1])
+
+    def _replace(self, changed: str, request: Request | None) -> None:
+        if self.is_due.is_set():
+            return
+        self._node.log_info(f"{changed} has changed, so a new process takes over the node")
+        if request is not None:
+            self._next = request._replace(worker_variables=sorted(self._worker_variables))
+        self.is_due.set()
+
+    def _differences(self, worker: Request) -> set[str]:
+        ours, theirs = self._own.interpreter.environment, worker.interpreter.environment
+        return {name for name, _ in ours.items() ^ theirs.items()}
 
     def _changed_variable(self, worker: Request) -> str:
         own = self._own
-        differences = own.interpreter.environment.items() ^ worker.interpreter.environment.items()
-        names = sorted({name for name, _ in differences} - self._worker_variables)
+        names = sorted(self._differences(worker) - self._worker_variables)
         if not names:
             return ""
         later_seconds = worker.code.taken_at - own.code.taken_at
@@ -59,7 +98,7 @@ class Succession:
             self._worker_variables.update(names)
             self._node.log_warn(
                 f"workers that started together differ in {', '.join(names)}, so the node ignores "
-                "changes to that. If commands depend on it, restart the server"
+                "that until they agree"
             )
             return ""
         return f"the environment variable {names[0]}"
