@@ -27,6 +27,7 @@ from pyraft_fast._native._records import is_unshared
 from pyraft_fast.errors import CommandError, InvariantError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._execution.interfaces import Versions
+from pyraft_fast.machines._execution.orm import close_broken_connections
 from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_rebound
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import Field
@@ -167,6 +168,7 @@ class CommandRun:
                 set_loop(shown)
             value = new_context().run(self._call_in_context, words)
         except BaseException:
+            close_broken_connections()
             if self.transaction.rules.computes_writes:
                 with suppress(CommandError):
                     self._check_bindings(self.bindings)
