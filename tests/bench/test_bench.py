@@ -33,7 +33,7 @@ def bench(folder: Path, *flags: str) -> subprocess.Popen[str]:
 @pytest.mark.parametrize(
     "expected",
     [
-        {"table": 48, "program": 15, "idle": 6, "million": 7, "failover": 1},
+        {"table": 54, "program": 15, "idle": 6, "million": 7, "failover": 1},
         {"commands": 36, "custom": 9, "latency": 15, "pauses": 6, "waiting": 4, "start": 2},
         {"snapshot": 18},
     ],
