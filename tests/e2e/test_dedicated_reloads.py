@@ -16,7 +16,7 @@ from tests.e2e.web_servers import WebServer
 pytestmark = pytest.mark.long
 
 PROGRAM = """
-import glob, json, os, time
+import functools, glob, json, os, time
 from pathlib import Path
 from pyraft_fast import Machine, raft, write
 
@@ -36,7 +36,19 @@ try:
 except ImportError:
     pass
 
+@functools.cache
+def price():
+    return int(Path("price.txt").read_text())
+
 class Shop(Machine):
+    @write
+    def price(self) -> int:
+        return price()
+
+    @write
+    def count_in_file(self) -> None:
+        Path("count.txt").write_text(Path("count.txt").read_text() + "|")
+
     @write
     def fee(self) -> int:
         return FEE
@@ -154,6 +166,10 @@ def test_new_workers_with_the_same_settings_keep_the_node(site: Site, configurat
     if configuration:
         eventually(lambda: "differ in WORKER" in site.output.read_text())
     owner = site.owner()
+    (site.folder / "count.txt").touch()
+    with connect(site.node_port) as client:  # the process changes files of its own
+        client.execute_command("shop.count_in_file")
+        client.save()
     site.reload()
     site.wait_ready()
     assert site.owner() == owner
@@ -168,3 +184,13 @@ def test_a_variable_counts_again_once_the_workers_agree_on_it(site: Site) -> Non
     configuration.write_text("raw_env = ['FEE=50']")
     site.reload()
     eventually(lambda: site.ask("GET", "/") == (200, [50, 50]))
+
+
+def test_a_reload_brings_a_file_that_a_write_has_loaded_at_its_first_call(site: Site) -> None:
+    site.open()
+    for price in (5, 70):
+        (site.folder / "price.txt").write_text(str(price))
+        site.reload()
+        site.wait_ready()
+        with connect(site.node_port) as client:
+            assert client.execute_command("shop.price") == price

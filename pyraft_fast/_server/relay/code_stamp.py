@@ -15,6 +15,9 @@ from typing import Any, Final, NamedTuple
 
 SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
 LOADED_FILES_MAX: Final = 50_000  # further ones are not watched
+LATER_FILES_MAX: Final = 5_000  # the same for files that are read after the import
+NODE_PREFIX: Final = "raft_"  # of the node's own files, whose folder may be the program's too
+WRITING: Final = os.O_WRONLY | os.O_RDWR
 # These raise no audit event.
 EXISTENCE_TESTS: Final = (
     (os.path, "exists"),
@@ -66,6 +69,17 @@ def _version_of(path: str) -> str:
     return f"{status.st_ino} {status.st_size} {status.st_mtime_ns}"
 
 
+def _watchable_path(file: object) -> str:
+    """The absolute path in an audit event. It is "" for descriptors, bytecode and devices."""
+    if not isinstance(file, (str, bytes, os.PathLike)):
+        return ""
+    try:
+        path = os.path.abspath(os.fsdecode(file))
+    except OSError:  # the working directory is gone
+        return ""
+    return "" if path.endswith(".pyc") or f"{path}/".startswith(SYSTEM_FOLDERS) else path
+
+
 def _names_in(folder: str) -> set[str]:
     try:
         return set(os.listdir(folder)) - {"__pycache__"}
@@ -74,16 +88,17 @@ def _names_in(folder: str) -> set[str]:
 
 
 class LoadedFiles:
-    """The modules that this process runs from now on, and the files that it reads while importing.
+    """The modules that this process runs from now on, and the files that it reads.
 
-    Modules and files that it looks for in vain count too, also with a pattern such as
+    Modules and files that the import looks for in vain count too, also with a pattern such as
     `settings/*.py`. Files that it also writes, such as logs and caches, do not.
     """
 
     def __init__(self) -> None:
-        self.importing_thread: int | None = threading.get_ident()  # only its reads count
+        self.importing_thread: int | None = threading.get_ident()
         self._began_at = time.monotonic()
         self._versions: dict[str, str] = {}
+        self._later_versions: dict[str, str | None] = {}  # None once it has written the file
         self._listings: dict[str, set[str]] = {}  # by folder
         self._written: set[str] = set()
 
@@ -92,6 +107,8 @@ class LoadedFiles:
                 self._on_exec(arguments[0])
             elif event == "open" and self.importing_thread == threading.get_ident():
                 self._on_open(arguments[0], arguments[2])
+            elif event == "open":
+                self._on_later_open(arguments[0], arguments[2])
             elif event == "os.scandir" and self.importing_thread == threading.get_ident():
                 self._on_scan(arguments[0])
 
@@ -126,8 +143,8 @@ class LoadedFiles:
         return noting
 
     @contextlib.contextmanager
-    def ignoring_reads(self) -> Iterator[None]:
-        """Leave out what this block reads, such as the node's own files."""
+    def outside_import(self) -> Iterator[None]:
+        """Treat a block, such as the node's start, as if it came after the import."""
         thread = self.importing_thread
         if thread != threading.get_ident():
             yield
@@ -144,21 +161,27 @@ class LoadedFiles:
             self._add(path)
 
     def _on_open(self, file: object, flags: int) -> None:
-        if not isinstance(file, (str, bytes, os.PathLike)):
+        path = _watchable_path(file)
+        if path and flags & WRITING:
+            self._written.add(path)
+        elif path:
+            self._add(path)
+
+    def _on_later_open(self, file: object, flags: int) -> None:
+        """A command may load a file at its first call, and keep what it has read."""
+        path = _watchable_path(file)
+        if not path or path in self._written or os.path.basename(path).startswith(NODE_PREFIX):
             return
-        with contextlib.suppress(OSError):  # the working directory is gone
-            path = os.path.abspath(os.fsdecode(file))
-            if flags & (os.O_WRONLY | os.O_RDWR):
-                self._written.add(path)
-            elif not (path.endswith(".pyc") or path.startswith(SYSTEM_FOLDERS)):
-                self._add(path)
+        if flags & WRITING:
+            if path in self._later_versions:
+                self._later_versions[path] = None
+        elif len(self._later_versions) < LATER_FILES_MAX:
+            self._later_versions.setdefault(path, _version_of(path))
 
     def _on_scan(self, folder: object) -> None:
-        if isinstance(folder, (str, bytes, os.PathLike)) and len(self._listings) < LOADED_FILES_MAX:
-            with contextlib.suppress(OSError):  # the working directory is gone
-                path = os.path.abspath(os.fsdecode(folder))
-                if not f"{path}/".startswith(SYSTEM_FOLDERS):
-                    self._listings.setdefault(path, _names_in(path))
+        path = _watchable_path(folder)
+        if path and len(self._listings) < LOADED_FILES_MAX:
+            self._listings.setdefault(path, _names_in(path))
 
     def _add(self, path: str) -> None:
         if path not in self._versions and len(self._versions) < LOADED_FILES_MAX:
@@ -170,6 +193,10 @@ class LoadedFiles:
             return ""
         for path, version in self._versions.copy().items():
             if path not in self._written and _version_of(path) != version:
+                return path
+        for path, later_version in self._later_versions.copy().items():
+            # A file that is gone may be an upload that a task has dealt with.
+            if later_version is not None and _version_of(path) not in (later_version, ""):
                 return path
         for folder, names in self._listings.copy().items():
             for name in _names_in(folder) - names:

@@ -190,7 +190,7 @@ class DedicatedProcess:
         return node.engine.elsewhere()
 
     def _start(self, node: SharingHost) -> None:
-        with self._starting, self._files.ignoring_reads():
+        with self._starting, self._files.outside_import():
             start = self._starts.pop(node, None)
             if start is None:
                 return
