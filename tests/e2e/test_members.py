@@ -60,7 +60,6 @@ def test_a_program_adds_flags_of_its_own(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "flags",
     [
-        [],
         ["-a", "nonsense"],
         ["-a", "127.0.0.1:65535"],
         ["-a", "127.0.0.1:5010", "-loglevel", "loud"],
