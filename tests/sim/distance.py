@@ -95,12 +95,18 @@ class Distance:
         def has_caught_up() -> bool:
             return far.service is not None and not far.service.readiness.why_not()
 
+        def count_links() -> int:
+            return near[0].log.count(f"link to {far.nid} at")
+
+        links_before = count_links()
         before, elections = count_transfers(), simulation.checks.elections
         far.service = None
         far.start()
         world.run(world.now + self.random.uniform(0.1, 1.0))
         is_stuck = self.random.random() < 0.2
         if is_stuck:
+            # Until then, the fault may strike only the unused direction of the other link.
+            world.run(world.now + SILENT_SECONDS, lambda: count_links() > links_before)
             simulation.network.swallow(*self.random.sample([far.host_ip, near[0].host_ip], 2))
             is_replaced = world.run(world.now + 2 * SILENT_SECONDS, self._has_no_dead_connection)
             require(is_replaced, "a connection that carries nothing is replaced")
