@@ -175,7 +175,10 @@ class Steps:
         The request itself counts for its sender. For a lease read, it is enough that they did so
         within the lease period.
         """
-        term, by_lease, since = self.reads.pop((raft.incarnation, nid, context), (0, False, 0.0))
+        key = (raft.incarnation, nid, context)
+        term, by_lease, since = self.reads.get(key, (0, False, 0.0))
+        if not nid:  # a follower may repeat its request, whose reads still began before the first
+            self.reads.pop(key, None)
         if term != raft.term or raft.role is not Role.LEADER:
             return
         if by_lease:
