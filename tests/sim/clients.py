@@ -146,7 +146,7 @@ class Clients:
         machine = rng.choice(ups) if ups else None
         if machine is not None and machine.serving is not None:
             value = "v" * int(bytes_max * rng.uniform(0.1, 1.0))
-            machine.serving.soon(self._aside, machine, ("set", f"long{rng.randint(0, 1)}", value))
+            machine.call_soon(self._aside, machine, ("set", f"long{rng.randint(0, 1)}", value))
         self.begin_long(bytes_max)
 
     def go_on(self) -> None:
@@ -172,7 +172,9 @@ class Clients:
             return
         if rng.random() < 0.15 and machine.serving is not None:
             for number in range(rng.choice(BURSTS)):  # one by one, so that each is an entry
-                machine.serving.after(number * 0.003, self._aside, machine, rng.choice(ASIDE))
+                machine.serving.after(
+                    number * 0.003, machine.run_marked, self._aside, machine, rng.choice(ASIDE)
+                )
         key, kind = rng.choice(self.keys)
         if rng.random() < 0.45:
             levels = self.simulation.shape.levels
@@ -199,7 +201,7 @@ class Clients:
         pending = Pending(client, machine, kind, key, argument)
         self.pending[pending] = None
         assert machine.serving is not None
-        machine.serving.soon(self._enter, pending)
+        machine.call_soon(self._enter, pending)
         return pending
 
     def _aside(self, machine: Machine, words: tuple[Any, ...]) -> None:
@@ -304,7 +306,7 @@ class Clients:
             if pending.kind == "get":
                 self.simulation.checks.read(pending, value)
             if pending.is_hashed and self.random.random() < 0.2:
-                pending.machine.serving.soon(self._reuse_number, pending)
+                pending.machine.call_soon(self._reuse_number, pending)
             self._over(pending, Outcome.OK, value)
 
     def _reuse_number(self, pending: Pending) -> None:
@@ -340,7 +342,7 @@ class Clients:
             return
         pending.machine = self.random.choice(ups)
         assert pending.machine.serving is not None
-        pending.machine.serving.soon(self._enter, pending)
+        pending.machine.call_soon(self._enter, pending)
 
     def _over(self, pending: Pending, outcome: Outcome, value: Any) -> None:
         if outcome is Outcome.UNKNOWN and pending.once and self.asking:

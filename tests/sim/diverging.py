@@ -151,7 +151,7 @@ class Diverging:
     def _send(self, machine: Machine, *words: Any) -> Future:
         future = Future(words)
         if machine.raft is not None:
-            machine.serving.soon(machine.service.call, Call([*words], 0, future))
+            machine.call_soon(machine.service.call, Call([*words], 0, future))
             machine.serving.soon(machine.service.shard.settle)
         return future
 

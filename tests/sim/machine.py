@@ -28,7 +28,7 @@ from pyraft_fast._server.link import child as child_module
 from pyraft_fast._server.process import service as service_module
 from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._storage import snapshot as snapshot_module
-from pyraft_fast.errors import StorageError
+from pyraft_fast.errors import StorageError, mark_fatal
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.node import RaftNode
 from tests import SHIPPED_SIZES
@@ -593,12 +593,24 @@ class Machine:
         self.host_ip = f"10.0.1.{number}"
         self.addr = f"{self.host_ip}:{self.port}"
 
+    def call_soon(self, function: Callable[..., object], *arguments: Any) -> None:
+        """Hand a call to the serving thread, as the program's threads do."""
+        self.serving.soon(self.run_marked, function, *arguments)
+
+    def run_marked(self, function: Callable[..., object], *arguments: Any) -> None:
+        """Like `ServingLoop.run`, which makes an exception halt the node."""
+        try:
+            function(*arguments)
+        except Exception as error:
+            mark_fatal(error)
+            raise
+
     def shut_down(self, seconds: float = 1.5) -> None:
         """SIGTERM."""
         if self.serving is not None and self.service is not None:
             self.log_event("is asked to stop")
             self.is_told_to_stop = True
-            self.serving.soon(self.service.stop, seconds)
+            self.call_soon(self.service.stop, seconds)
 
     def consensus_exits(self, status: int) -> None:
         """os._exit in the consensus process."""

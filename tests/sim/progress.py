@@ -64,7 +64,7 @@ class Progress:
         """Send a command as the node's own program does."""
         future, service = Future(words), machine.service
         if machine.is_up and machine.port_of_clients is not None:
-            machine.serving.soon(service.call, Call([*words], 0, future))
+            machine.call_soon(service.call, Call([*words], 0, future))
             machine.serving.soon(service.shard.settle)
         return future
 
