@@ -49,8 +49,10 @@ async def coroutine(node, token):
                 note(node, "coroutine", token, "refused" if "newer" in str(error) else "failed")
             await asyncio.sleep(0.01)
     finally:
-        await asyncio.sleep(0.1)  # what it has to put in order
-        note(node, "coroutine", token, "ends")
+        try:
+            await asyncio.sleep(0.1)  # what it has to put in order
+        finally:  # once the lock has expired, that is cancelled too
+            note(node, "coroutine", token, "ends")
 
 def thread(node, token, ending):
     note(node, "thread", token, "begins")
