@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import sys
+from collections import deque
 from random import Random
 from typing import Any
 
@@ -216,3 +217,19 @@ def test_an_unused_list_is_packed_or_becomes_a_long_list() -> None:
         "held": RedisList,
     }
     assert data["long"] == list(map(str, range(5000))) == held
+
+
+@pytest.mark.parametrize("pop", ["rpop k", "rpop k 1", "rpoplpush k done", "lmpop 1 k right"])
+def test_a_list_outlives_its_tail(pop: str) -> None:
+    node = FakeNode()
+    node.store.data["k"] = LongList(map(str, range(1000)))
+    for left in reversed(range(1000)):
+        node.run(*pop.split())
+        assert node.run("llen", "k") == left
+
+
+def test_no_other_method_of_this_pythons_deque_is_inherited() -> None:
+    """Such a method would see only the tail."""
+    inherited = vars(deque).keys() - vars(RedisList).keys() - vars(LongList).keys()
+    harmless = {"__class_getitem__", "__getattribute__", "__new__", "__sizeof__"}
+    assert inherited - harmless == {"append", "maxlen"}
