@@ -14,6 +14,8 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._consensus.transport import snapshots
+from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
 from pyraft_fast.future import Future
@@ -131,6 +133,8 @@ class Diverging:
             self.troubles += 1
             world.harness.after(self.random.random() * TROUBLE_SECONDS, self._trouble)
         if is_calm:
+            # Each chunk takes a thread 2 ms, so 64-byte chunks would take a second for 30 KB.
+            snapshots.SNAPSHOT_CHUNK_BYTES = SNAPSHOT_CHUNK_BYTES  # `patched` undoes this
             world.run(self.struck + NOTICE_SECONDS, lambda: self.noticed is not None)
             require(self.noticed is not None, "a node notices that it differs")
         if len(members) > 1:
