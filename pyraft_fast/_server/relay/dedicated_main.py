@@ -115,10 +115,7 @@ class DedicatedProcess:
                 return False
             self._report_and_wait(Outcome.STARTED)  # a worker hangs up once it has connected
             while not node.join(POLL_SECONDS):
-                if self._succession is None:
-                    continue
-                self._succession.check_worker_variables()
-                if self._succession.is_due.is_set():
+                if self._succession is not None and self._succession.is_due.is_set():
                     self._succession.hand_over(lambda: node.shutdown_flag, self._stop_node)
         return node.exit_status == 0
 

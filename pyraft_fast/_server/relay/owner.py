@@ -96,12 +96,15 @@ class Owner:
             self.engine.reloading = NO_WORKERS
 
     def report(self) -> None:
-        """Send the node's status now, and regularly as long as there are clients."""
+        """Update and send the node's status now, and regularly as long as there are clients."""
         if self._timer is not None:
             self._timer.cancel()
         if not self.clients:
             return
         self._timer = asyncio.get_running_loop().call_later(STATUS_SECONDS, self.report)
+        if self._succession is not None:
+            self._succession.check_worker_variables()
+            self.note_reload()
         status = {
             **self.engine.cluster_info(),
             "role": self.engine.role,

@@ -24,7 +24,10 @@ ALONE_SECONDS_MIN: Final = 10.0  # until then, the siblings of a lone worker may
 
 
 class Succession:
-    """The old process's side. `own` is the request with which it was started."""
+    """The old process's side. `own` is the request with which it was started.
+
+    The checks run in the relay loop. Once `is_due` is set, the main thread calls `hand_over`.
+    """
 
     def __init__(self, node: Host, own: Request, files: LoadedFiles) -> None:
         self._node = node
@@ -61,7 +64,7 @@ class Succession:
         workers = [*self._workers.values()]
         agreed = {
             name
-            for name in self._worker_variables.copy()
+            for name in self._worker_variables
             if len({worker.interpreter.environment.get(name) for worker in workers}) == 1
         }
         if not agreed:
