@@ -132,6 +132,11 @@ def unquoted(text: str) -> str:
     return unquote(text, errors="surrogateescape")
 
 
+def is_node_file(name: str) -> bool:
+    """Whether a name begins like those of any node's files."""
+    return name.startswith("raft_")
+
+
 def prefix(nid: str) -> str:
     """The common prefix of a node's segments and snapshots."""
     return f"raft_{quoted(nid)}_"

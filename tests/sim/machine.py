@@ -28,7 +28,7 @@ from pyraft_fast._server.link import child as child_module
 from pyraft_fast._server.process import service as service_module
 from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._storage import snapshot as snapshot_module
-from pyraft_fast.errors import StorageError, mark_fatal
+from pyraft_fast.errors import StorageError, fatal_errors
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.node import RaftNode
 from tests import SHIPPED_SIZES
@@ -599,11 +599,8 @@ class Machine:
 
     def run_marked(self, function: Callable[..., object], *arguments: Any) -> None:
         """Like `ServingLoop.run`, which makes an exception halt the node."""
-        try:
+        with fatal_errors():
             function(*arguments)
-        except Exception as error:
-            mark_fatal(error)
-            raise
 
     def shut_down(self, seconds: float = 1.5) -> None:
         """SIGTERM."""

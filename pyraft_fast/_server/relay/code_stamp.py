@@ -13,10 +13,11 @@ from functools import wraps
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._storage.names import is_node_file
+
 SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
 LOADED_FILES_MAX: Final = 50_000  # further ones are not watched
 LATER_FILES_MAX: Final = 5_000  # the same for files that are read after the import
-NODE_PREFIX: Final = "raft_"  # of the node's own files, whose folder may be the program's too
 WRITING: Final = os.O_WRONLY | os.O_RDWR
 # These raise no audit event.
 EXISTENCE_TESTS: Final = (
@@ -170,12 +171,13 @@ class LoadedFiles:
     def _on_later_open(self, file: object, flags: int) -> None:
         """A command may load a file at its first call, and keep what it has read."""
         path = _watchable_path(file)
-        if not path or path in self._written or os.path.basename(path).startswith(NODE_PREFIX):
+        # The node's folder may be the program's too.
+        if not path or path in self._written or is_node_file(os.path.basename(path)):
             return
         if flags & WRITING:
             if path in self._later_versions:
                 self._later_versions[path] = None
-        elif len(self._later_versions) < LATER_FILES_MAX:
+        elif path not in self._later_versions and len(self._later_versions) < LATER_FILES_MAX:
             self._later_versions.setdefault(path, _version_of(path))
 
     def _on_scan(self, folder: object) -> None:
