@@ -99,11 +99,11 @@ class MachineCommand:
         """Raise TryAgain for a record's new field, which a converter that is due would not see."""
         later = (release for at, release in self._lineage.releases.items() if at > version)
         steps = [step for release in later for step in release.shape.steps.values()]
-        converted = {cls for step in steps for cls in step.old.classes}
+        converted = {cls for step in steps for cls in step.old.traits.all_classes}
         method = self._methods[version]
         parameters = chain(method.parameters, repeat(method.more) if method.more else ())
         for word, parameter in zip(words[1:], parameters, strict=False):
-            if converted & {*parameter.form.classes} and has_unknown(parameter.read, word):
+            if converted & parameter.form.traits.all_classes and has_unknown(parameter.read, word):
                 raise self._lineage.mismatch(self._name, self._newest_version, version)
 
     def _make_run(self, version: int) -> CommandRun:

@@ -7,7 +7,7 @@ hold the same objects, so these are restored in place.
 from __future__ import annotations
 
 import contextlib
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator, KeysView, ValuesView
 from copy import deepcopy
 from enum import Enum
@@ -152,8 +152,10 @@ class EarlierMachine:
     __setattr__ = __getattr__
 
 
-def _field_names(method: Method) -> set[str]:
-    return {name for form in method.forms for name in form.field_names}
+def _field_names(method: Method) -> Counter[str]:
+    """How many classes in the arguments have each name. `Line` may gain a `note` like `Order`."""
+    fields = {field for form in method.forms for field in form.traits.field_names}
+    return Counter(name for _, name in fields)
 
 
 def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any:

@@ -178,7 +178,7 @@ class FieldMigration(NamedTuple):
     old: ValueType
     function: Callable[[Any], Any]
     returns_record: bool  # by its annotation
-    unseen: frozenset[str] = frozenset()  # fields of the new records that the old ones lack
+    kept: frozenset[str] = frozenset()  # fields of the new records, whose stored data must survive
 
 
 class Shape(NamedTuple):

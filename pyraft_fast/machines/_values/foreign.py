@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from datetime import datetime
 from enum import Enum
 from itertools import islice
-from typing import Any, Final, get_args, get_origin
+from typing import Any, Final, TypeAlias, get_args, get_origin
 
 from msgspec import ValidationError
 from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values import models, notices
-from pyraft_fast.machines._values.codecs import (
-    Scalar,
-)
+from pyraft_fast.machines._values.codecs import Scalar
 from pyraft_fast.machines._values.equality import is_comparable, is_same, loses_zone
 from pyraft_fast.machines._values.foreign_records import ForeignRecord, find_records
 from pyraft_fast.machines._values.messages import title_of
@@ -23,6 +21,8 @@ from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import Purpose
 
 ITERATED_MAX: Final = 1_000_000  # items of an `Iterable`, which may be endless
+RECORD_SCHEMAS: Final = ("model", "dataclass", "typed-dict")
+FieldPlaces: TypeAlias = list[tuple[dict[str, Any], Any]]  # each record's data, and the value
 
 
 class Foreign(Scalar):
@@ -52,10 +52,14 @@ class Foreign(Scalar):
         self._is_iterable = (get_origin(cls) or cls) is Iterable
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
-        types = [part.get("type") for part in models.schema_parts(self._adapter.core_schema)]
+        parts = [*models.schema_parts(self._adapter.core_schema)]
+        types = [part.get("type") for part in parts]
+        records = [part for part in parts if part.get("type") in RECORD_SCHEMAS]
+        self.classes: set[type] = {record.get("cls", dict) for record in records}
+        self.has_records = bool(records)
         self._has_typed_dicts = "typed-dict" in types
-        self.has_records = self._has_typed_dicts or "model" in types or "dataclass" in types
         self._has_iterators = "generator" in types
+        self._is_iterator = self._is_iterable or (get_origin(cls) or cls) is Generator
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:
@@ -81,19 +85,36 @@ class Foreign(Scalar):
         return data
 
     def _with_unknown(self, value: Any, data: Any, purpose: Purpose) -> Any:
-        """Add the fields of other releases, unless this one reads them.
+        """Add the fields of other releases, except for those that this one reads.
 
         A validator may take the former `title` for `subject`, and would undo each change to that.
         """
         whole = plain(data)
+        added: dict[tuple[type, str], FieldPlaces] = {}  # by class and name
         for codec, fields, record in find_records(whole, data, value, self._has_typed_dicts):
             purpose.carrier.lowered(codec, record, fields)
-        if whole == data:
+            for name, item in codec.unknown_in(fields).items():
+                added.setdefault((codec.cls, name), []).append((fields, item))
+        if not added:
             return data
-        with contextlib.suppress(ValidationError):
-            if is_same(self._value_of(plain(data), purpose), self._value_of(plain(whole), purpose)):
-                return whole
-        return data
+        expected = self._value_of(plain(data), purpose)
+        if self._reads_as(whole, expected, purpose):
+            return whole
+        # To find those that it reads, take all of them out, and put them back one by one.
+        for (_, name), places in added.items():
+            _remove_field(name, places)
+        for (_, name), places in added.items():
+            for fields, item in places:
+                fields[name] = item
+            if not self._reads_as(whole, expected, purpose):
+                _remove_field(name, places)
+        return whole
+
+    def _reads_as(self, data: Any, expected: Any, purpose: Purpose) -> bool:
+        try:
+            return is_same(expected, self._value_of(plain(data), purpose))
+        except (ValidationError, KeyError):  # a validator that finds `first` may count on `last`
+            return False
 
     def records_in(self, data: Any, value: Any) -> Iterator[tuple[ForeignRecord, Any, Any]]:
         """The codec, data and object of each record in a value that was read from these data."""
@@ -165,9 +186,10 @@ class Foreign(Scalar):
         return value
 
     def _note_unknown(self, data: Any, value: Any, purpose: Purpose) -> None:
-        if purpose.carrier is None and self._rewritten(data, value) == data:
+        written = self._rewritten(data, value)
+        if purpose.carrier is None and written == data:
             return
-        for codec, fields, record in self.records_in(data, value):
+        for codec, fields, record in find_records(data, written, value, self._has_typed_dicts):
             unknown = codec.unknown_in(fields)
             purpose.has_unknown |= bool(unknown)
             if purpose.carrier is not None:
@@ -186,11 +208,18 @@ class Foreign(Scalar):
             return None
         if self._literals and repr(data) in self._literals:
             return self._literals[repr(data)]
-        with contextlib.suppress(Exception):  # a validator may raise anything for the wrong form
-            return self._adapter.validate_python(data)
-        if type(data) is str and data.startswith(("[", "{")):  # as it comes over a connection
+        is_json = type(data) is str and data.startswith(("[", "{"))  # as from a Redis client
+        if not (is_json and self._is_iterator):  # pydantic would iterate over its characters
+            with contextlib.suppress(Exception):  # a validator may raise anything for a wrong form
+                return self._adapter.validate_python(data)
+        if is_json:
             return models.called(self._adapter.validate_json, data)
         return models.validated(self._adapter, data)
+
+
+def _remove_field(name: str, places: FieldPlaces) -> None:
+    for fields, _ in places:
+        del fields[name]
 
 
 def _changed(value: Any, back: Any, advice: str = "") -> TypeError:

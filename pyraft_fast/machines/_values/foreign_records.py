@@ -6,12 +6,16 @@ pydantic writes for their value in this release.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from msgspec import DecodeError
+
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.plain import from_json
 from pyraft_fast.machines._values.purpose import Purpose
 
 
@@ -33,15 +37,19 @@ def find_records(
     data: Any, written: Any, value: Any, has_typed_dicts: bool
 ) -> Iterator[tuple[ForeignRecord, Any, Any]]:
     """Yield the codec, data and object of each record, outermost first."""
-    while getattr(type(value), "__pydantic_root_model__", False):
+    while models.is_root(type(value)):
         value = value.root
+    if type(data) is str and type(written) in (dict, list):  # an argument may come as JSON
+        with contextlib.suppress(DecodeError):
+            data = from_json(data)
     parts: dict[Any, Any] = {}  # by their key or position in the data
     if type(data) is dict and type(written) is dict:
         is_record = models.is_model(type(value)) or dataclasses.is_dataclass(value)
         if is_record or (has_typed_dicts and type(value) is dict):
             yield ForeignRecord(type(value), written), data, value
         if is_record:
-            parts = _fields_by_alias(value)
+            names = names_by_alias(type(value))
+            parts = {alias: getattr(value, name, None) for alias, name in names.items()}
         elif isinstance(value, Mapping) and len(value) == len(written):
             parts = dict(zip(written, value.values(), strict=True))
         parts = {key: part for key, part in parts.items() if key in data and key in written}
@@ -51,10 +59,11 @@ def find_records(
         yield from find_records(data[key], written[key], part, has_typed_dicts)
 
 
-def _fields_by_alias(record: Any) -> dict[str, Any]:
-    if models.is_validated(type(record)):
-        infos = models.fields_of(type(record))
-        names = {info.serialization_alias or name: name for name, info in infos.items()}
-    else:
-        names = {field.name: field.name for field in dataclasses.fields(record)}
-    return {alias: getattr(record, name, None) for alias, name in names.items()}
+def names_by_alias(cls: type) -> dict[str, str]:
+    """The fields of a model, dataclass or `TypedDict`, by the names that pydantic writes."""
+    if models.is_validated(cls):
+        infos = models.fields_of(cls)
+        return {info.serialization_alias or name: name for name, info in infos.items()}
+    if dataclasses.is_dataclass(cls):
+        return {field.name: field.name for field in dataclasses.fields(cls)}
+    return {name: name for name in getattr(cls, "__annotations__", ())}

@@ -95,7 +95,7 @@ def fields_of(cls: Any) -> dict[str, Any]:
 
 def aliases_of(cls: Any) -> dict[str, str]:
     """The keys under which pydantic reads the fields that have an alias."""
-    if _is_root(cls):
+    if is_root(cls):
         return {}
     aliases = {}
     for name, info in fields_of(cls).items():
@@ -269,19 +269,20 @@ def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
     written = write()
     if mode == "json":
         written = _with_secrets(write(mode="json"), written)
-    if _is_root(type(value)):
+    if is_root(type(value)):
         return {"root": written}
     problems: Any = getattr(error.__context__, "errors", list)()
     names = {problem["loc"][0] for problem in problems if problem["loc"]} & written.keys()
     return {name: written[name] for name in names or written}
 
 
-def _is_root(cls: Any) -> bool:
+def is_root(cls: Any) -> bool:
+    """Whether a class is a `RootModel`."""
     return getattr(cls, "__pydantic_root_model__", False)
 
 
 def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
-    if not _is_root(cls):
+    if not is_root(cls):
         fields = {name: field for name, field in fields.items() if name not in omitted}
     validate = partial(cls.__pydantic_validator__.validate_python, strict=False)
     version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
@@ -307,7 +308,7 @@ def _by_alias(cls: Any, fields: dict[str, Any]) -> dict[str, Any]:
 
 def _input(cls: Any, fields: dict[str, Any]) -> Any:
     """Copy the fields for a model's validator, which may change its input."""
-    return deepcopy(fields["root"] if _is_root(cls) else fields)
+    return deepcopy(fields["root"] if is_root(cls) else fields)
 
 
 def called(validate: Any, data: Any) -> Any:

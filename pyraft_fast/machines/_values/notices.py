@@ -117,8 +117,8 @@ def warn_unchecked_records(place: Place, declared: str) -> None:
     """Report records whose fields the catalog does not list."""
     place.warn_once(
         "%s is stored as pydantic's JSON, so a release that changes its records is not checked, "
-        "and Stored has no effect: a renamed field would read as its default. Keep records in a "
-        "list or a dict",
+        "and Stored has no effect: a renamed field would read as its default, and records in a "
+        "set would lose a newer release's fields. Keep records in a list or a dict",
         declared,
     )
 

@@ -6,6 +6,7 @@ from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, ItemsCodec, RecordCodec, Scalar
 from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.foreign_records import names_by_alias
 from pyraft_fast.machines._values.model_codecs import PydanticCodec
 
 BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
@@ -26,7 +27,13 @@ class Traits:
         self.has_fallbacks = any(cls._missing_.__module__ != "enum" for cls in self.enums)
         self.classes = tuple(record.cls for record in records)
         foreign = [part for part in parts if isinstance(part, Foreign)]
-        self.has_records = bool(records) or any(part.has_records for part in foreign)
+        foreign_classes = {cls for part in foreign for cls in part.classes}
+        self.all_classes = {*self.classes, *foreign_classes}
+        self.has_records = bool(self.all_classes)
+        self.field_names = {  # each record's class with the stored name of each field
+            *((record.cls, field.stored_name) for record in records for field, _ in record.fields),
+            *((cls, name) for cls in foreign_classes for name in names_by_alias(cls)),
+        }
         self.has_parts = not isinstance(codec, Scalar)
         self.is_mutable = any(part.is_mutable for part in parts)
         # A program can change its frozen records with `object.__setattr__`. Ours are left alone.

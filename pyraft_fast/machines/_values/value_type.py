@@ -101,12 +101,6 @@ class ValueType:
 
     # Words
 
-    @property
-    def field_names(self) -> frozenset[str]:
-        """The stored names of the fields of all its records."""
-        records = self.traits.records
-        return frozenset(field.stored_name for record in records for field, _ in record.fields)
-
     def read(self, word: Any, is_typed: bool = False) -> Any:
         """The value in a word; `is_typed` if a Python caller sent it. Raises ValidationError."""
         if type(word) is self.kind and self.is_simple:

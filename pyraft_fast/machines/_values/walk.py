@@ -45,6 +45,9 @@ class Record(NamedTuple):
 
 def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[Record]:
     """Walk decoded data and their value side by side, and yield each object with fields."""
+    if isinstance(codec, Foreign) and codec.has_records and value is not None:
+        for record in codec.records_in(data, value):
+            yield Record(path + FOREIGN_STEP, *record)
     if not isinstance(data, dict | list | tuple):
         return
     if isinstance(codec, RecordCodec):
@@ -53,9 +56,6 @@ def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[
         yield Record(path, codec, data, value)
     if value is None:  # an element of a set that equals none, because its default is generated
         return
-    if isinstance(codec, Foreign) and codec.has_records:
-        for record in codec.records_in(data, value):
-            yield Record(path + FOREIGN_STEP, *record)
     for step, inner, inner_data, inner_value in _parts(codec, data, value):
         yield from records_in(inner, inner_data, inner_value, path + step)
 

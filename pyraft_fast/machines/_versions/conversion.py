@@ -8,7 +8,7 @@ command writes the item. So items keep their position and expiry.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from enum import Enum
 from functools import wraps
 from itertools import product
@@ -25,13 +25,15 @@ from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.value_type import ValueType, noting
+from pyraft_fast.machines._values.walk import records_in
 
 
 def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, name: str) -> Any:
     """The stored form of an old value after its conversion. Raises CommandError."""
     try:
-        new = form.keep(step.function(step.old.fetch(stored)), None, has_limits=True)
-        if type(stored) is bytes and any(field.encode() in stored for field in step.unseen):
+        notes = noting()
+        new = form.keep(step.function(step.old.fetch(stored, notes)), None, has_limits=True)
+        if notes.has_unknown and step.kept:
             _check_kept(step, stored, new)
         return new
     except (MemoryError, Interrupted):
@@ -45,26 +47,31 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
 
 def _check_kept(step: FieldMigration, stored: bytes, new: Any) -> None:
     """A newer caller may have stored a new field through the old class, which kept it unseen."""
-    notes = noting()
-    step.old.fetch(stored, notes)
-    if not notes.has_unknown:
-        return
-    after = decode(new) if type(new) is bytes else new
-    lost = {*_entries_in(decode(stored), step.unseen)} - {*_entries_in(after, step.unseen)}
+    before = decode(stored)
+    records = records_in(step.old.codec, before, step.old.fetch(stored))
+    unseen = {id(record.data): step.kept & record.unknown.keys() for record in records}
+    lost = {*_changed_fields(before, decode(new) if type(new) is bytes else new, unseen)}
     if lost:
         raise TypeError(
-            f"a newer caller has stored {min(lost)[0]!r}, which its parameter's type lacks; "
+            f"a newer caller has stored {min(lost)!r}, which its parameter's type lacks; "
             "declare it there with a default, and pass it on"
         )
 
 
-def _entries_in(data: Any, names: frozenset[str]) -> Iterator[tuple[str, str]]:
-    """The fields with these names at any depth, each with the `repr` of its value."""
-    if isinstance(data, dict):
-        yield from ((name, repr(data[name])) for name in names & data.keys())
-    if isinstance(data, dict | list):
-        for part in data.values() if isinstance(data, dict) else data:
-            yield from _entries_in(part, names)
+def _changed_fields(before: Any, after: Any, names: Mapping[int, Set[str]]) -> Iterator[str]:
+    """The fields that differ or are gone afterwards. `names` has them by the id of their dict."""
+    later = _parts_of(after)
+    for key, part in _parts_of(before).items():
+        if key not in names.get(id(before), ()):
+            yield from _changed_fields(part, later.get(key), names)
+        elif repr(part) != repr(later.get(key)):  # NaN equals nothing
+            yield key
+
+
+def _parts_of(data: Any) -> dict[Any, Any]:
+    if isinstance(data, list):
+        return dict(enumerate(data))
+    return data if isinstance(data, dict) else {}
 
 
 def keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any]:

@@ -73,8 +73,8 @@ def _checked(
         function = keeping_names(step, form)
         function = _returning(function) if step.returns_record else function
         dropped = {path.rpartition(".")[2] for path in release.dropped}
-        unseen = form.field_names - step.old.field_names - dropped
-        return step._replace(function=_within(decimals, function), unseen=unseen)
+        kept = frozenset(name for _, name in form.traits.field_names) - dropped
+        return step._replace(function=_within(decimals, function), kept=kept)
 
     losses_of = cache(partial(release.timer_losses, stored=stored))
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
+from collections import OrderedDict
 from dataclasses import dataclass
 
 import pytest
+from pydantic import BaseModel
 
 from pyraft_fast import Machine, converts, read, write
 from tests.sim.cluster import Cluster
@@ -108,3 +111,124 @@ def test_a_converter_cannot_lose_a_field_that_an_old_node_has_stored(pages: int)
             cluster.restart(cluster.leader(), machines=[CarefulOffice])
             cluster.run(5)
         assert cluster.client().call("office.count@1", pages) == 1
+
+
+class Folder(BaseModel):
+    docs: OrderedDict[str, Doc]
+
+
+class PagedFolder(BaseModel):
+    docs: OrderedDict[str, PagedDoc]
+
+
+class Shelf(Machine):
+    folders: dict[str, Folder]
+
+    @write
+    def file(self, id: str, doc: Doc) -> None:
+        self.folders[id] = Folder(docs={"a": doc})
+
+    @write
+    def file_all(self, id: str, docs: OrderedDict[str, Doc]) -> None:
+        self.folders[id] = Folder(docs=docs)
+
+
+class PagedShelf(Machine, name="shelf", version=2, earlier=[Shelf]):
+    folders: dict[str, PagedFolder]
+
+    @converts("folders")
+    @staticmethod
+    def with_pages(old: Folder) -> PagedFolder:
+        return PagedFolder(docs={key: PagedDoc(doc.name) for key, doc in old.docs.items()})
+
+    @write(since=1)
+    def file(self, id: str, doc: PagedDoc) -> None:
+        self.folders[id] = PagedFolder(docs={"a": doc})
+
+    @write(since=1)
+    def file_all(self, id: str, docs: OrderedDict[str, PagedDoc]) -> None:
+        self.folders[id] = PagedFolder(docs=docs)
+
+
+@pytest.mark.parametrize(("method", "argument"), [("file", "%s"), ("file_all", '{"a": %s}')])
+def test_new_fields_also_wait_in_a_type_that_only_pydantic_knows(method, argument) -> None:
+    old, new = '{"name": "plan"}', '{"name": "plan", "pages": 7}'
+    with Cluster(machines=[Shelf]) as cluster:
+        cluster.client().call("shelf.file", "first", old)
+        upgraded = cluster.restart(cluster.follower(), machines=[PagedShelf])
+        cluster.wait_ready()
+        client = cluster.client(upgraded)
+        client.call(f"shelf.{method}@1", "second", argument % old)
+        assert "TRYAGAIN" in client.send(f"shelf.{method}@1", "third", argument % new).error
+
+
+def test_a_converter_cannot_lose_a_field_in_a_type_that_only_pydantic_knows() -> None:
+    with Cluster(1, machines=[Shelf]) as cluster:
+        cluster.client().call("shelf.file_all@1", "a", '{"a": {"name": "plan", "pages": 7}}')
+        cluster.restart(cluster.leader(), machines=[PagedShelf])
+        cluster.run(5)
+        assert "has stored 'pages'" in cluster.client().info()["raft_migrations_failed"]
+
+
+@dataclass
+class Binder:
+    pages: int
+    cover: Doc
+
+
+@dataclass
+class PagedBinder:
+    pages: int
+    cover: PagedDoc
+
+
+class Press(Machine):
+    binders: dict[str, Binder]
+
+    @write
+    def bind(self, binder: Binder) -> None:
+        self.binders["a"] = binder
+
+
+class PagedPress(Machine, name="press", version=2, earlier=[Press]):
+    binders: dict[str, PagedBinder]
+
+    @converts("binders")
+    @staticmethod
+    def with_pages(old: Binder) -> PagedBinder:
+        return PagedBinder(old.pages + 1, PagedDoc(old.cover.name))
+
+    @write(since=1)
+    def bind(self, binder: PagedBinder) -> None:
+        self.binders["a"] = binder
+
+
+@pytest.mark.parametrize(("own", "cover"), [(20, 1), (20, 7), (6, 7)])
+def test_a_converter_cannot_lose_a_field_whose_name_another_record_has(own, cover) -> None:
+    binder = json.dumps({"pages": own, "cover": {"name": "plan", "pages": cover}})
+    with Cluster(1, machines=[Press]) as cluster:
+        cluster.client().call("press.bind@1", binder)
+        cluster.restart(cluster.leader(), machines=[PagedPress])
+        cluster.run(5)
+        problem = cluster.client().info()["raft_migrations_failed"]
+        assert ("has stored 'pages'" in problem) == (cover != 1)
+
+
+class Clerk(Machine):
+    @write
+    def bind(self) -> None:
+        self.other(PagedPress).bind(PagedBinder(20, PagedDoc("plan", 7)))
+
+    @write
+    def file_all(self) -> None:
+        self.other(PagedShelf).file_all("a", OrderedDict(a=PagedDoc("plan", 7)))
+
+
+@pytest.mark.parametrize("command", ["clerk.bind", "clerk.file_all"])
+def test_another_machine_waits_with_such_fields_too(command: str) -> None:
+    with Cluster(machines=[Press, Shelf, Clerk]) as cluster:
+        cluster.client().call("shelf.file_all", "first", "{}")
+        cluster.client().call("press.bind", '{"pages": 1, "cover": {"name": "plan"}}')
+        upgraded = cluster.restart(cluster.follower(), machines=[PagedPress, PagedShelf, Clerk])
+        cluster.wait_ready()
+        assert "TRYAGAIN" in cluster.client(upgraded).send(command).error

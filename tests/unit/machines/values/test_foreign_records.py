@@ -1,5 +1,6 @@
 """Records inside a type that only pydantic knows keep the fields of other releases."""
 
+import json
 from collections import OrderedDict
 from collections.abc import Iterable
 from copy import deepcopy
@@ -84,7 +85,7 @@ def test_they_are_found_in_lists_behind_aliases_and_in_root_models():
     assert (run.seen, run.stages[0].all_steps.root) == (1, [New(name="b", owner="bob")])
 
 
-def test_a_former_name_that_a_validator_reads_does_not_undo_a_change():
+def test_a_former_name_that_a_validator_reads_undoes_no_change_and_costs_no_other_field():
     class Renamed(BaseModel):
         title: str
 
@@ -93,19 +94,42 @@ def test_a_former_name_that_a_validator_reads_does_not_undo_a_change():
         def take_name(cls, data):
             return {"title": data["name"]} if "name" in data else data
 
-    first = release(OrderedDict[str, Old])
-    first(lambda m: m.t.update(run=OrderedDict(a=Old(name="before"))))
+    first = release(OrderedDict[str, New])
+    steps = OrderedDict(a=New(name="before", owner="ann"), b=New(name="same", owner="bob"))
+    first(lambda m: m.t.update(run=steps))
     second = release(OrderedDict[str, Renamed], first)
+    second(lambda m: setattr(m.t["run"]["a"], "title", "after"))
+    assert second(lambda m: m.t["run"]["a"].title) == "after"
+    both = create_model("Step", title=(str, ...), owner=(str, ""))
+    assert release(OrderedDict[str, both], second)(lambda m: m.t["run"]) == {
+        "a": both(title="after", owner="ann"),
+        "b": both(title="same", owner="bob"),
+    }
+
+
+def test_a_validator_may_need_two_former_names_together():
+    class Joined(BaseModel):
+        title: str
+
+        @model_validator(mode="before")
+        @classmethod
+        def join(cls, data):
+            return {"title": data["name"] + data["owner"]} if "name" in data else data
+
+    first = release(OrderedDict[str, New])
+    first(lambda m: m.t.update(run=OrderedDict(a=New(name="a", owner="ann"))))
+    second = release(OrderedDict[str, Joined], first)
     second(lambda m: setattr(m.t["run"]["a"], "title", "after"))
     assert second(lambda m: m.t["run"]["a"].title) == "after"
 
 
-def test_a_newer_callers_field_is_stored_by_older_code():
+@pytest.mark.parametrize("as_word", [dict, json.dumps], ids=["data", "JSON"])
+def test_a_newer_callers_field_is_stored_by_older_code(as_word):
     def put(self, steps: OrderedDict[str, Old]) -> None:
         self.t["run"] = steps
 
     steps = {"a": {"name": "a", "owner": "ann"}}
     kind = machine({"t": dict[str, OrderedDict[str, Old]]}, {"put": write(put)})
     with Cluster(kind, nodes=1) as cluster:
-        cluster.command("m.put@1", steps)
+        cluster.command("m.put@1", as_word(steps))
         assert decode(cluster.leader.node.store.databases.enter("m.t").data["run"]) == steps
