@@ -57,7 +57,7 @@ def test_seeds_are_clean() -> None:
     assert any(line.startswith(f"{SEEDS} seeds, ") for line in found.stdout.splitlines())
     if IS_LONG:  # that many seeds must also draw every kind of fault
         counted = {line[12:] for line in found.stdout.splitlines() if line[:10].strip().isdigit()}
-        assert set(FAULTS) | CRASHES <= counted
+        assert set(FAULTS) <= counted
 
 
 @pytest.mark.parametrize("seed", range(1, 101 if IS_LONG else 3))
@@ -70,12 +70,14 @@ def test_pairs_that_never_met_are_named() -> None:
     assert features.unseen(seen - features.EXCLUSIVE) == ["timers + users"]
 
 
+def shape_with(fault: str) -> Shape:
+    return Shape(weights={fault: 1}, pace=0.05, segment_bytes=4096, log_max=20, levels=("lease",))
+
+
 def faults_missed(fault: str, wanted: set[str], seeds: int) -> set[str]:
     """Run busy clusters with only one kind of fault, until all `wanted` have been counted."""
     for seed in range(1, seeds + 1):
-        shape = Shape(
-            weights={fault: 1}, pace=0.05, segment_bytes=4096, log_max=20, levels=("lease",)
-        )
+        shape = shape_with(fault)
         simulation = Simulation(seed, Options(), shape)
         world = simulation.world
         with simulation.running():
@@ -98,6 +100,17 @@ def test_each_kind_of_fault_strikes(fault: str) -> None:
 
 def test_crashes_strike_in_each_phase_of_a_write_and_a_sync() -> None:
     assert not faults_missed("crash point", CRASHES, seeds=50)
+
+
+@pytest.mark.long
+def test_whole_runs_are_clean_after_each_of_those_crashes() -> None:
+    """Ordinary seeds draw some of them only once in fifty runs."""
+    missed = set(CRASHES)
+    for seed in range(1, 51):
+        missed -= Simulation(seed, Options(), shape_with("crash point")).run().faults.keys()
+        if not missed:
+            break
+    assert not missed
 
 
 def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
