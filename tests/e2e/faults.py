@@ -12,7 +12,7 @@ from typing import Final
 
 import redis
 
-from tests.e2e.cluster import WAIT_SECONDS, Node, alive, children_of, eventually, moment
+from tests.e2e.cluster import WAIT_SECONDS, Node, alive, children_of, eventually, moment, state_of
 from tests.e2e.scene import Scene, by_name
 
 LOG_KEPT_ENTRIES: Final = 1100  # more entries than a node keeps after a snapshot
@@ -21,12 +21,18 @@ TAKEN_IN: Final = " joined cluster "  # logged by a new member
 INSTALLED: Final = " received from "  # logged by a node that receives a snapshot
 
 
+def _is_stopped(pid: int) -> bool:
+    """One thread takes SIGSTOP for all. Until it gets a core, the others go on answering."""
+    return not alive(pid) or state_of(pid) == "T"
+
+
 @contextlib.contextmanager
 def stopped(*pids: int) -> Iterator[None]:
-    """Send SIGSTOP on entering the block, and SIGCONT on leaving it."""
+    """Keep these processes stopped during the block."""
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
     try:
+        eventually(lambda: all(map(_is_stopped, pids)), what="the processes have stopped")
         yield
     finally:
         for pid in pids:

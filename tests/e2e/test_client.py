@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import random
-import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -19,6 +17,7 @@ import redis
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import RaftException, Uncertain
 from tests.e2e.cluster import ROOT, Cluster, Node, cluster, eventually, moment
+from tests.e2e.faults import stopped
 from tests.support.samples import THINK_SECONDS, sample
 from tests.unit.client.ways import WAYS
 from tests.unit.machines.orders import Orders, SoldOut, Stock
@@ -54,16 +53,8 @@ def paused(node: Node) -> None:
         eventually(lambda: time.monotonic() > until)
 
 
-@contextlib.contextmanager
-def standing_still(node: Node) -> Iterator[None]:
-    pids = [node.pid, node.consensus_pid()]
-    for pid in pids:
-        os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        for pid in pids:
-            os.kill(pid, signal.SIGCONT)
+def standing_still(node: Node) -> contextlib.AbstractContextManager[None]:
+    return stopped(node.pid, node.consensus_pid())
 
 
 def restarted(node: Node) -> None:

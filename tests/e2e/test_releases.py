@@ -13,7 +13,6 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import field, make_dataclass
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 from uuid import UUID, uuid4
@@ -44,8 +43,10 @@ def program(folder: Path, kind: type) -> list[str]:
         path.write_text(
             f"import sys, time\nsys.path.append({str(ROOT)!r})\n"
             "from pyraft_fast import raft\nfrom tests.unit.machines import seats\n"
+            "from tests.support.pauses import Pauses\n"
             f"node = raft.make_default_node(machines=[seats.{kind.__name__}])\n"
             "node.worker.handler['cpu'] = [lambda node, words: time.thread_time(), 'a', 0, 0]\n"
+            "node.worker.handler['pause'] = [Pauses().longest, 'a', 0, 0]\n"
             "raise SystemExit(node.run())\n"
         )
     return [str(path)]
@@ -239,19 +240,18 @@ def test_migrating_a_million_items_causes_no_long_pause(tmp_path: Path) -> None:
 
 
 def longest_pause(node: Node, version: int) -> float:
-    """Poll until a migration is done. Returns the most CPU seconds between two replies."""
-    began, times = time.monotonic(), []
+    """Poll until a migration is done. Returns the node's longest pause, in CPU seconds."""
+    began = time.monotonic()
+    ask(node, "pause")
 
     def is_done() -> bool:
-        times.append(float(client.execute_command("cpu")))
         seats = client.execute_command("RAFT.VERSIONS")["machines"]["seats"]
-        times.append(float(client.execute_command("cpu")))
         return seats["version"] == version and not seats["migration"]
 
     with node.client(protocol=3) as client:
         eventually(is_done, 400, poll_seconds=0.005)
         assert client.execute_command("seats.cents", "s7", "s999999") == [700, 99_999_900]
-    pause = max(after - before for before, after in pairwise(times))
+    pause = float(ask(node, "pause"))
     print(f"version {version}: {time.monotonic() - began:.1f} s, longest pause {pause:.3f} s")
     return pause
 

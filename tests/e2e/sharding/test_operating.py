@@ -1,7 +1,6 @@
 """Starting, securing, growing and shrinking a cluster of groups."""
 
 import json
-import os
 import shutil
 import signal
 import socket
@@ -13,6 +12,7 @@ import redis
 from pyraft_fast.client import Client
 from pyraft_fast.errors import Moved
 from tests.e2e.cluster import Node, alive, children_of, connect, eventually
+from tests.e2e.faults import stopped
 from tests.e2e.sharding.nodes import KEYS, ask, free_ports, groups, tool
 from tests.support.certificates import Authority
 
@@ -103,12 +103,9 @@ def test_acl_load_covers_the_machine_or_names_the_group_that_it_missed(tmp_path,
         sibling = redis.Redis(node.host, node.port + 2, password="first").info()["process_id"]
         with node.client(password="first") as client:
             assert load("second") and is_valid("second") and not is_valid("first")
-            os.kill(sibling, signal.SIGSTOP)
-            try:
-                with pytest.raises(redis.ResponseError, match=f"UNCERTAIN.*:{node.port + 2} "):
-                    load("third")
-            finally:
-                os.kill(sibling, signal.SIGCONT)
+            missed = f"UNCERTAIN.*:{node.port + 2} "
+            with stopped(sibling), pytest.raises(redis.ResponseError, match=missed):
+                load("third")
             assert load("third") and is_valid("third") and not is_valid("second")
     finally:
         node.cleanup()
