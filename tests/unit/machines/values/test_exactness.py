@@ -152,7 +152,7 @@ def test_such_a_type_is_reported_with_advice_that_works(caplog) -> None:
     assert [way(list[User], [ANN]) for way in WAYS] == [[ANN]] * 3
 
 
-@pytest.mark.parametrize("kind", [Iterable, Iterable[str], Iterable[str] | None])
+@pytest.mark.parametrize("kind", [Iterable[Any], Iterable[str], Iterable[str] | None])
 def test_a_redis_clients_json_gives_an_iterable_its_items(kind: Any) -> None:
     assert form_of(kind).read('["ab", "c"]') == ["ab", "c"]
 
