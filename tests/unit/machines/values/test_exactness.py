@@ -15,6 +15,7 @@ from zoneinfo import ZoneInfo
 import attrs
 import numpy
 import pydantic
+import pydantic.dataclasses  # without its patch, Python 3.10 cannot resolve a postponed `InitVar`
 import pydantic_core
 import pytest
 from msgspec import ValidationError
