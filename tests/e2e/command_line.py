@@ -13,7 +13,7 @@ from typing import Any
 from unittest import mock
 
 from pyraft_fast import cli
-from pyraft_fast._tools.console.members import PORT_STEP, free_port
+from pyraft_fast._tools.console.members import HTTP_OFFSET, PORT_STEP, free_port
 from tests.e2e.cluster import GIVEN, WAIT_SECONDS, claim, eventually, ports
 from tests.e2e.cluster import free_port as spare_port
 
@@ -61,10 +61,8 @@ class Dev:
     """A running `pyraft-fast dev`."""
 
     def __init__(self, folder: Path, *words: str, program: str = PROGRAM) -> None:
-        first = spare_port()
-        while not all(map(_take, range(first + PORT_STEP, first + 3 * PORT_STEP, PORT_STEP))):
-            first = spare_port()
-        self.ports = [first + PORT_STEP * number for number in range(3)]
+        self.ports = _dev_ports()
+        first = self.ports[0]
         (folder / "orders.py").write_text(program)
         self._log = folder / "output"
         with self._log.open("wb") as log:
@@ -112,12 +110,23 @@ def web_ports() -> list[int]:
                 return wanted
 
 
+def _dev_ports() -> list[int]:
+    """Three nodes' ports. Their status pages are claimed too, or `dev` might probe another node."""
+    while True:
+        first = spare_port()
+        wanted = [first + PORT_STEP * number for number in range(3)]
+        pages = [port + HTTP_OFFSET for port in wanted]
+        if wanted[-1] + 1 in ports() and all(map(_take, [*wanted[1:], *pages])):
+            return wanted
+
+
 def _take(port: int) -> bool:
     """Claim a port and the next one, if they are free."""
-    if port + 1 not in ports() or not (free_port(port) and free_port(port + 1)):
+    if not (free_port(port) and free_port(port + 1)):
         return False
     try:
         claim(port)
     except OSError:  # another test run has it
         return False
+    GIVEN.update((port, port + 1))
     return True
