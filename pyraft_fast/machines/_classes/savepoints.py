@@ -18,6 +18,7 @@ from typing import Any, Final, NoReturn
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
 from pyraft_fast.machines._state.transaction import GONE, MachineTransaction, StoreView
+from pyraft_fast.machines._values.places import field_paths
 
 ATOMS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 LAZY: Final = (Iterator, KeysView, ValuesView)
@@ -143,7 +144,7 @@ class EarlierMachine:
         earlier = shape_of(other.__class__).methods
         for name, method in shape_of(kind).methods.items():
             is_served = method.serves(other.machine_version or 1) and name in vars(other)
-            if is_served and _field_names(method) <= _field_names(earlier.get(name, method)):
+            if is_served and _fields_of(method) <= _fields_of(earlier.get(name, method)):
                 own[name] = vars(other)[name]
 
     def __getattr__(self, name: str, value: Any = None) -> NoReturn:
@@ -152,10 +153,13 @@ class EarlierMachine:
     __setattr__ = __getattr__
 
 
-def _field_names(method: Method) -> Counter[str]:
-    """How many classes in the arguments have each name. `Line` may gain a `note` like `Order`."""
-    fields = {field for form in method.forms for field in form.traits.field_names}
-    return Counter(name for _, name in fields)
+def _fields_of(method: Method) -> Counter[tuple[int, str]]:
+    """The fields in its arguments, by the argument's position and their path."""
+    return Counter(
+        (position, path)
+        for position, form in enumerate(method.forms)
+        for path in field_paths(form.codec).elements()
+    )
 
 
 def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any:

@@ -30,10 +30,8 @@ class Traits:
         foreign_classes = {cls for part in foreign for cls in part.classes}
         self.all_classes = {*self.classes, *foreign_classes}
         self.has_records = bool(self.all_classes)
-        self.field_names = {  # each record's class with the stored name of each field
-            *((record.cls, field.stored_name) for record in records for field, _ in record.fields),
-            *((cls, name) for cls in foreign_classes for name in names_by_alias(cls)),
-        }
+        self.field_names = {field.stored_name for field in fields}
+        self.field_names.update(*map(names_by_alias, foreign_classes))
         self.has_parts = not isinstance(codec, Scalar)
         self.is_mutable = any(part.is_mutable for part in parts)
         # A program can change its frozen records with `object.__setattr__`. Ours are left alone.

@@ -235,15 +235,6 @@ def without_dropped(form: ValueType, stored: bytes) -> bytes:
         return stored
     data = decode(stored)
     for record in [*records_in(form.codec, data, form.fetch(stored))]:
-        for name in record.unknown:
-            if any(_is_path_of(record, name, path) for path in form.traits.dropped):
-                del record.data[name]
+        for name in record.unknown_at(form.traits.dropped):
+            del record.data[name]
     return encode(data)
-
-
-def _is_path_of(record: Record, name: FieldName, path: str) -> bool:
-    """Whether a path names a record's field. In a recursive class, any depth counts."""
-    start, _, last = path.rpartition(".")
-    if last != name:
-        return False
-    return record.path.startswith(start) if record.codec.is_recursive else record.path == start

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast.machines._values.codecs import (
@@ -24,7 +24,10 @@ Part: TypeAlias = tuple[str, Codec, Any, Any]  # a step of the path, and its typ
 
 
 class Record(NamedTuple):
-    """An object with fields inside a value. `path` leads to it, as in ".lines[]"."""
+    """An object with fields inside a value. `path` leads to it, as in ".lines[]".
+
+    As in a schema, a record inside one of its own class has the path of the outer one.
+    """
 
     path: str
     codec: RecordCodec
@@ -36,6 +39,10 @@ class Record(NamedTuple):
         """What its data have besides its fields."""
         return self.codec.unknown_in(self.data)
 
+    def unknown_at(self, paths: Container[str]) -> set[Any]:
+        """The names of its unknown fields that have one of these paths."""
+        return {name for name in self.unknown if f"{self.path}.{name}" in paths}
+
     @property
     def lacking(self) -> list[tuple[RecordField, Codec]]:
         """The fields that its data lack."""
@@ -43,8 +50,15 @@ class Record(NamedTuple):
         return [pair for pair in self.codec.fields if pair[0].stored_name not in present]
 
 
-def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[Record]:
+def records_in(codec: Codec, data: Any, value: Any) -> Iterator[Record]:
     """Walk decoded data and their value side by side, and yield each object with fields."""
+    return _records(codec, data, value, "", {})
+
+
+def _records(
+    codec: Codec, data: Any, value: Any, path: str, outer: dict[Codec, str]
+) -> Iterator[Record]:
+    """`outer` has the paths of the records around the value."""
     if isinstance(codec, Foreign) and codec.has_records and value is not None:
         for record in codec.records_in(data, value):
             yield Record(path + FOREIGN_STEP, *record)
@@ -53,11 +67,16 @@ def records_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[
     if isinstance(codec, RecordCodec):
         if isinstance(data, dict) == codec.is_array:  # a validator has read another layout
             return
+        if codec in outer:  # go on as from the outer one, without the records in between
+            path = outer[codec]
+            outer = {other: start for other, start in outer.items() if path.startswith(start)}
+        else:
+            outer = outer | {codec: path}
         yield Record(path, codec, data, value)
     if value is None:  # an element of a set that equals none, because its default is generated
         return
     for step, inner, inner_data, inner_value in _parts(codec, data, value):
-        yield from records_in(inner, inner_data, inner_value, path + step)
+        yield from _records(inner, inner_data, inner_value, path + step, outer)
 
 
 def _parts(codec: Codec, data: Any, value: Any) -> Iterator[Part]:

@@ -34,7 +34,7 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
         notes = noting()
         new = form.keep(step.function(step.old.fetch(stored, notes)), None, has_limits=True)
         if notes.has_unknown and step.kept:
-            _check_kept(step, stored, new)
+            _check_kept(step, form.traits.dropped, stored, new)
         return new
     except (MemoryError, Interrupted):
         raise
@@ -45,11 +45,13 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
         ) from None
 
 
-def _check_kept(step: FieldMigration, stored: bytes, new: Any) -> None:
+def _check_kept(step: FieldMigration, drops: Set[str], stored: bytes, new: Any) -> None:
     """A newer caller may have stored a new field through the old class, which kept it unseen."""
     before = decode(stored)
-    records = records_in(step.old.codec, before, step.old.fetch(stored))
-    unseen = {id(record.data): step.kept & record.unknown.keys() for record in records}
+    unseen = {}
+    for record in records_in(step.old.codec, before, step.old.fetch(stored)):
+        kept = step.kept - record.unknown_at(drops)
+        unseen[id(record.data)] = kept & record.unknown.keys()
     lost = {*_changed_fields(before, decode(new) if type(new) is bytes else new, unseen)}
     if lost:
         raise TypeError(

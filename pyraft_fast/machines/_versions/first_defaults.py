@@ -14,12 +14,12 @@ from typing import Any
 from msgspec import UNSET, ValidationError
 
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec
+from pyraft_fast.machines._values.places import places_in
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE, STORE
 from pyraft_fast.machines._values.records import RecordField
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import Record, records_in
-from pyraft_fast.machines._versions.schema import places_in
 
 
 def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:

@@ -72,8 +72,7 @@ def _checked(
         form = release.part_of(field).form_of(field)
         function = keeping_names(step, form)
         function = _returning(function) if step.returns_record else function
-        dropped = {path.rpartition(".")[2] for path in release.dropped}
-        kept = frozenset(name for _, name in form.traits.field_names) - dropped
+        kept = frozenset(form.traits.field_names)
         return step._replace(function=_within(decimals, function), kept=kept)
 
     losses_of = cache(partial(release.timer_losses, stored=stored))

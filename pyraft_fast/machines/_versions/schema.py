@@ -23,6 +23,7 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.places import places_in
 from pyraft_fast.machines._values.rare_codecs import Deque
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -101,32 +102,6 @@ def labels_of(shape: Shape) -> dict[str, Labels]:
     for name, (keys, values) in shape.tables.items():
         found[name] = labels(keys.codec, ".keys()") | labels(values.codec, "[]")
     return {name: names for name, names in found.items() if names}
-
-
-def places_in(
-    codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()
-) -> Iterator[tuple[str, Codec, bool]]:
-    """The parts of a type with their paths. The flag is False for a record inside itself."""
-    yield path, codec, codec not in outer
-    inner: list[tuple[str, Codec]] = []
-    match codec:
-        case ItemsCodec():
-            inner = [("[]", codec.item)]
-        case TupleCodec():
-            inner = [(f"[{at}]", item) for at, item in enumerate(codec.items)]
-        case MapCodec():
-            inner = [(".keys()", codec.key), ("[]", codec.item)]
-        case Choice():
-            tags = {
-                member: "".join(f"({tag})" for tag in codec.tags[member].values())
-                for member in codec.tags
-            }
-            inner = [(tags.get(member, ""), member) for member in codec.members]
-        case RecordCodec() if codec not in outer:
-            inner = [(f".{field.stored_name}", child) for field, child in codec.fields]
-            outer = (*outer, codec)
-    for step, child in inner:
-        yield from places_in(child, path + step, outer)
 
 
 def labels(root: Codec, start: str = "", is_argument: bool = False) -> Labels:

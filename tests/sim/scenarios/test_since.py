@@ -214,6 +214,51 @@ def test_a_converter_cannot_lose_a_field_whose_name_another_record_has(own, cove
         assert ("has stored 'pages'" in problem) == (cover != 1)
 
 
+@dataclass
+class SlimBinder:
+    cover: PagedDoc
+
+
+@dataclass
+class OldSlimBinder:
+    cover: Doc
+
+
+class LoosePress(Machine, name="press"):
+    binders: dict[str, OldSlimBinder]
+
+    @write
+    def bind(self, binder: OldSlimBinder) -> None:
+        self.binders["a"] = binder
+
+
+class SlimPress(Machine, name="press", version=2, earlier=[LoosePress], drops=["binders[].pages"]):
+    binders: dict[str, SlimBinder]
+
+    @converts("binders")
+    @staticmethod
+    def with_pages(old: OldSlimBinder) -> SlimBinder:
+        return SlimBinder(PagedDoc(old.cover.name))
+
+    @write(since=1)
+    def bind(self, binder: SlimBinder) -> None:
+        self.binders["a"] = binder
+
+
+@pytest.mark.parametrize("cover", [1, 7])
+def test_a_converter_may_lose_a_dropped_field_but_no_other_of_that_name(cover) -> None:
+    binder = json.dumps({"pages": 20, "cover": {"name": "plan", "pages": cover}})
+    with Cluster(1, machines=[LoosePress]) as cluster:
+        cluster.client().call("press.bind@1", binder)
+        cluster.restart(cluster.leader(), machines=[SlimPress])
+        cluster.run(5)
+        problem = cluster.client().info()["raft_migrations_failed"]
+        if cover == 1:
+            assert not problem
+        else:
+            assert "has stored 'pages'" in problem
+
+
 class Clerk(Machine):
     @write
     def bind(self) -> None:
@@ -230,5 +275,54 @@ def test_another_machine_waits_with_such_fields_too(command: str) -> None:
         cluster.client().call("shelf.file_all", "first", "{}")
         cluster.client().call("press.bind", '{"pages": 1, "cover": {"name": "plan"}}')
         upgraded = cluster.restart(cluster.follower(), machines=[PagedPress, PagedShelf, Clerk])
+        cluster.wait_ready()
+        assert "TRYAGAIN" in cluster.client(upgraded).send(command).error
+
+
+@dataclass
+class Booklet:
+    cover: Doc
+    pages: int = 1
+
+
+class Printer(Machine):
+    printed: int = 0
+
+    @write
+    def one(self, booklet: Booklet) -> None:
+        self.printed += booklet.pages
+
+    @write
+    def many(self, booklets: OrderedDict[str, Booklet]) -> None:
+        self.printed += booklets["a"].pages
+
+
+class SlimPrinter(Machine, name="printer", version=2, since=1, earlier=[Printer]):
+    printed: int = 0
+
+    @write
+    def one(self, booklet: SlimBinder) -> None:
+        self.printed += booklet.cover.pages
+
+    @write
+    def many(self, booklets: OrderedDict[str, SlimBinder]) -> None:
+        self.printed += booklets["a"].cover.pages
+
+
+class Author(Machine):
+    @write
+    def one(self) -> None:
+        self.other(SlimPrinter).one(SlimBinder(PagedDoc("plan", 7)))
+
+    @write
+    def many(self) -> None:
+        self.other(SlimPrinter).many(OrderedDict(a=SlimBinder(PagedDoc("plan", 7))))
+
+
+@pytest.mark.parametrize("command", ["author.one", "author.many"])
+def test_another_machine_waits_with_a_field_that_has_moved(command: str) -> None:
+    with Cluster(machines=[Printer, Author]) as cluster:
+        cluster.client().call("printer.one", '{"cover": {"name": "plan"}}')
+        upgraded = cluster.restart(cluster.follower(), machines=[SlimPrinter, Author])
         cluster.wait_ready()
         assert "TRYAGAIN" in cluster.client(upgraded).send(command).error

@@ -11,16 +11,17 @@ from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
 
 import pytest
-from msgspec.msgpack import decode
+from msgspec.msgpack import decode, encode
 from pydantic import BaseModel
 
 from pyraft_fast import Index, Machine, Stored, Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.arguments import ArgumentIntake
+from pyraft_fast.machines._values.unknown_fields import records_in, without_dropped
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.evolution import Evolution
-from pyraft_fast.machines._versions.schema import describe
+from pyraft_fast.machines._versions.schema import describe, record_fields
 from pyraft_fast.testing import Cluster
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench, machine
@@ -187,6 +188,69 @@ def test_drops_also_deletes_what_a_record_has_taken_to_another_dict(cluster: Clu
     deployed(cluster, without.replace("(Machine)", drops))
     again = both.replace("votes: int = 0", "votes: str = 'no'")
     assert deployed(cluster, again).count("votes='no'") == 2
+
+
+@dataclass
+class Comment:
+    replies: list[Comment]
+
+
+@dataclass
+class Task:
+    comment: Comment
+    steps: list[Task]
+
+
+@dataclass
+class Project:
+    tasks: list[Task]
+
+
+def after_drops(kind: Any, path: str, data: Any) -> Any:
+    form = shape_of(machine({"t": dict[str, kind]}, drops=[path])).value_forms["t"]
+    return decode(without_dropped(form, encode(data)))
+
+
+def task_data(own: dict[str, int], in_comments: dict[str, int]) -> dict[str, Any]:
+    comment = {"replies": [{"replies": [], **in_comments}], **in_comments}
+    return {"comment": comment, "steps": [{"comment": comment, "steps": [], **own}], **own}
+
+
+def test_drops_reaches_any_depth_of_a_recursive_class_and_no_other_class() -> None:
+    votes = {"votes": 3}
+    both = task_data(votes, votes)
+    assert after_drops(Task, "t[].votes", both) == task_data({}, votes)
+    assert after_drops(Task, "t[].comment.votes", both) == task_data(votes, {})
+    assert after_drops(Project, "t[].votes", {"tasks": [both], **votes}) == {"tasks": [both]}
+
+
+@dataclass
+class Team:
+    lead: Person | None = None
+    deputy: Person | None = None
+
+
+@dataclass
+class Person:
+    team: Team
+
+
+def test_drops_tells_two_fields_apart_in_classes_that_contain_each_other() -> None:
+    def team(**deputy: str) -> dict[str, Any]:
+        return {"lead": {"fax": "1", "team": {"deputy": {"team": {}, **deputy}}}}
+
+    assert after_drops(Team, "t[].deputy.fax", team(fax="2")) == team()
+
+
+@pytest.mark.parametrize("kind", [Project, Project | Task])
+def test_drops_takes_the_paths_that_the_schema_has(kind: Any) -> None:
+    form = shape_of(machine({"t": dict[str, kind]})).value_forms["t"]
+    comment = Comment([Comment([])])
+    project = Project([Task(comment, [Task(comment, [])])])
+    records = records_in(form.codec, decode(form.keep(project, None)), project)
+    paths = {f"{one.path}.{slot.stored_name}" for one in records for slot, _ in one.codec.fields}
+    described = record_fields("", describe(form.codec))
+    assert paths == {path for path in described if path.startswith(".tasks")}
 
 
 @pytest.mark.parametrize(("wider", "value"), [(float, 2.5), (int | None, None), (int | str, "x")])
