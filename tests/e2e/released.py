@@ -27,6 +27,7 @@ PREVIOUS: Final = {
     5: "24f33f1",
     6: "834722e",
     7: "005cfcc",
+    8: "9a0efaf",
 }
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """

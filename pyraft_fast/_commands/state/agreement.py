@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 8  # the highest level that this release supports
+LEVEL: Final = 9  # the highest level that this release supports
 LEVEL_MIN: Final = 5  # lower levels are replayed, but take no new writes
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
 # reserved for traffic between nodes, so no worker has this offset.
@@ -36,6 +36,7 @@ NEEDS_RELEASE: Final = {
     6: "this cluster needs release 0.6 or later",
     7: "this cluster needs release 0.7 or later",
     8: "this cluster needs release 0.8 or later",
+    9: "this cluster needs release 0.9 or later",
 }
 AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine

@@ -62,3 +62,7 @@ WHOLE_ZADD: Final = 8  # a ZADD that refuses its only member leaves no empty key
 SCORED_LEX_RANGES: Final = 8  # a lexical range is searched among the members of all scores
 PAGED_LONG_ELEMENTS: Final = 8  # a scan returns a few long elements in pages
 KEY_RANGES: Final = 8  # in a write that a handler calls, `Index.by_key` takes subscripts and bounds
+
+# Level 9, release 0.9
+COUNTED_SOURCES: Final = 9  # a handler's fingerprint counts the source of what it cannot follow
+OWN_CODECS: Final = 9  # in a machine's values, only a leaf is stored as pydantic's JSON
