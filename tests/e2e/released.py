@@ -38,7 +38,9 @@ from setuptools import Extension, setup
 # Since 0.4.0, the sources are in folders and the binaries have a package of their own.
 package = "pyraft_fast._native" if os.path.isdir("pyraft_fast/_native") else "pyraft_fast"
 folders = glob.glob("ext/**/", recursive=True)
-flags = ["-O0", "-g0", "-w", "-include", *glob.glob("ext/**/cold_paths.h", recursive=True)]
+flags = ["-O0", "-g0", "-w"]
+for header in glob.glob("ext/**/cold_paths.h", recursive=True):
+    flags += ["-include", header]
 directives = {"language_level": 3, "boundscheck": False, "wraparound": False}
 jobs = os.cpu_count()
 setup(
