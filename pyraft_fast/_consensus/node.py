@@ -224,7 +224,10 @@ class ConsensusNode:
         )
         warn = partial(self.log, logging.WARNING)
         disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
-        raft = make_raft(settings, recovered, self._rng, promises.former_ms, promises.allowed_ms)
+        seed = self._system.new_seed()
+        raft = make_raft(
+            settings, recovered, self._rng, promises.former_ms, promises.allowed_ms, seed
+        )
         raft.has_waiters = self._publisher.has_waiters
         parts = DriverParts(
             raft,
@@ -537,8 +540,9 @@ def make_raft(
     rng: random.Random,
     former_promise_ms: int = 0,
     promise_ms_max: int = ELECTION_TIMEOUT_MS_MAX,
+    seed: bytes = b"",
 ) -> Raft:
-    """Build the Raft core of a recovered node."""
+    """Build the Raft core of a recovered node. For `seed`, see `_commands.state.rng`."""
     wal, snapshot = recovered.wal, recovered.snapshot
     place = (0, 0) if snapshot is None else (snapshot.index, snapshot.term)
     log = EntryLog(wal, wal.first, wal.last, recovered.last_term, place, recovered.configs)
@@ -553,6 +557,7 @@ def make_raft(
         priority=settings.priority,
         former_promise_ticks=former_promise_ms // TICK_MS,
         promise_ticks_max=promise_ms_max // TICK_MS,
+        noop_payload=seed,
     )
     clock_ms = 0 if snapshot is None else snapshot.time_ms
     return Raft(config, log, recovered.hard, recovered.snapshot_membership, rng, clock_ms)

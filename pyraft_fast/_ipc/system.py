@@ -24,6 +24,7 @@ from pyraft_fast._native import _system
 from pyraft_fast._storage.disk import OS_DISK, Disk
 
 SPARE_BYTES: Final = 256 * MIB
+SEED_BYTES: Final = 32
 BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
 
 
@@ -58,6 +59,7 @@ class System:
     has_spare_memory: Callable[[], bool] = has_spare_memory
     boot_id: Callable[[], str] = read_boot_id
     new_rng: Callable[[], Random] = Random
+    new_seed: Callable[[], bytes] = lambda: os.urandom(SEED_BYTES)
     disk: Disk = OS_DISK
     start_child: Callable[..., spawn.Child] = spawn.start_child
     wake: Callable[[int], None] = _system.wake  # see `ring`

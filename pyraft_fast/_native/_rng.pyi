@@ -1,10 +1,11 @@
-"""SplitMix64: random numbers from 64 bits of state."""
+"""Random numbers that are the same in every process."""
 
-from typing import final
+from typing import Final, final
 
 @final
-class SplitMix:
-    word: int
-    def __init__(self, word: int, /) -> None: ...
+class Generator:
+    is_wide: Final[bool]
+    state: int | tuple[int, ...]
+    def start(self, seed: bytes, stream: int, /) -> None: ...
     def random(self, /) -> float: ...
     def getrandbits(self, k: int, /) -> int: ...

@@ -160,7 +160,9 @@ def _become_leader(raft: RaftState) -> None:
     replication.update_peers(raft)
     index = raft.log.last + 1
     raft.term_start = index
-    raft.log.append(Entry.make(KIND_NOOP, index, raft.term, raft.clock_ms, b""))
+    raft.log.append(
+        Entry.make(KIND_NOOP, index, raft.term, raft.clock_ms, raft.config.noop_payload)
+    )
 
 
 # Handling requests and replies

@@ -10,6 +10,7 @@ cdef class ConfigFields:
     cdef public long long append_bytes_max, inflight_messages_max, inflight_bytes_max
     cdef public long long uncommitted_bytes_max
     cdef public bint commit_at_once
+    cdef public bytes noop_payload
 
 
 @cython.final

@@ -62,6 +62,7 @@ class RaftConfig(NamedTuple):
       perhaps with other settings. `promise_ticks_max` is the longest that its next run would know
       of. See `leases`.
     - Leadership moves to the fit voter with the highest `priority`; see `placement`.
+    - A leader puts `noop_payload` into the entry that begins its term. Raft does not read it.
     """
 
     nid: str
@@ -78,6 +79,7 @@ class RaftConfig(NamedTuple):
     former_promise_ticks: int = 0
     promise_ticks_max: int = 2**32
     priority: int = DEFAULT_PRIORITY
+    noop_payload: bytes = b""
 
     @property
     def lease_ms(self) -> int:

@@ -68,6 +68,7 @@ VERSION = 1
 VERSION_AGREED = 2  # includes an agreement, which release 0.1 cannot read
 VERSION_LEVEL_6 = 3  # the same layout, but release 0.5 would misread the data
 VERSION_LEVEL_7 = 4  # likewise for release 0.6
+VERSION_SEEDED = 5  # includes a seed, which release 0.8 would ignore
 
 _SYNC_BYTES = 1 << 20
 
@@ -83,6 +84,7 @@ class Meta(NamedTuple):
     agreement   the meaning of later commands, as encoded by serving; b"" for the initial one
     is_level_6  the data follow the rules of level 6 or higher
     is_level_7  likewise
+    seed        of the commands' random numbers; b"" if the cluster has none yet
     """
 
     cluster: int
@@ -96,6 +98,7 @@ class Meta(NamedTuple):
     agreement: bytes = b""
     is_level_6: bool = False
     is_level_7: bool = False
+    seed: bytes = b""
 
 
 @runtime_checkable
@@ -246,7 +249,7 @@ def _encode_meta(meta: Meta) -> bytes:
         [incarnation, start, batch] for incarnation, (start, batch) in sorted(meta.sessions.items())
     ]
     values = meta._asdict() | {"magic": MAGIC, "version": _version_of(meta), "sessions": sessions}
-    for name in ("agreement", "is_level_6", "is_level_7"):  # older versions lack these
+    for name in ("agreement", "is_level_6", "is_level_7", "seed"):  # older versions lack these
         if not values[name]:
             del values[name]
     try:
@@ -257,6 +260,8 @@ def _encode_meta(meta: Meta) -> bytes:
 
 def _version_of(meta: Meta) -> int:
     """The oldest version whose readers understand the data."""
+    if meta.seed:
+        return VERSION_SEEDED
     if meta.is_level_7:
         return VERSION_LEVEL_7
     if meta.is_level_6:
@@ -567,7 +572,7 @@ def _decode_meta(path: str, record: bytes) -> Meta:
         values: Any = unpackb(record[HEADER_SIZE:])
         if values["magic"] != MAGIC:
             raise StorageError("it is not a snapshot of this program")
-        if values["version"] not in (VERSION, VERSION_AGREED, VERSION_LEVEL_6, VERSION_LEVEL_7):
+        if values["version"] not in range(VERSION, VERSION_SEEDED + 1):
             raise NewerFile(f"its format {values['version']} is not known to this program")
         sessions = {incarnation: (start, batch) for incarnation, start, batch in values["sessions"]}
         values = {**Meta._field_defaults, **values, "sessions": sessions}

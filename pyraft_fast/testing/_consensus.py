@@ -5,10 +5,12 @@ An entry is committed as soon as it is appended. Raft itself does not run.
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any, Final
 
 from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
 from pyraft_fast._ipc.readiness import CANDIDACY_PREFIX, KEEP_LEAD, PREFIX
+from pyraft_fast._ipc.system import SEED_BYTES
 from pyraft_fast._native import _entry
 from pyraft_fast._serialization import packb
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest
@@ -36,6 +38,7 @@ class Group:
         self.entries = RecordedEntries()
         self.members: dict[int, InMemoryConsensus] = {}
         self.cut: set[int] = set()
+        self._seeds = Random(0)
         self.leader, self.term, self.starts = 1, 0, 1
         voters = [[str(number), addr_of(number), number, "voter"] for number in self.numbers]
         founding = packb([CLUSTER, voters, [], None])
@@ -46,6 +49,10 @@ class Group:
     def has_majority(self) -> bool:
         """Whether entries can be committed."""
         return 2 * len(self.cut) < len(self.numbers)
+
+    def new_seed(self) -> bytes:
+        """Stands in for the operating system, so that a test draws the same numbers each time."""
+        return self._seeds.randbytes(SEED_BYTES)
 
     def next_time_ms(self) -> int:
         """The time of the next entry, which is what the nodes' clocks show."""

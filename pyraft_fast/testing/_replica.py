@@ -179,6 +179,7 @@ class InProcessReplica(NodeService):
             steady_ms=group.next_time_ms,
             wall_ms=group.next_time_ms,
             steady_ns=lambda: round(loop.seconds * 1e9),
+            new_seed=group.new_seed,
             disk=UnsyncedDisk(),
             yield_cpu=lambda: None,
             memory_bytes=lambda: 0,  # the allocators take 10 ms to walk the heap of a large suite

@@ -191,6 +191,7 @@ class World:
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self.random = Random(seed)
+        self.seeds = Random(f"seeds {seed}")  # the operating system's random bytes
         self.now = 0.0
         self.heap: list[tuple[float, int, Handle]] = []
         self.ready: deque[Handle] = deque()

@@ -70,6 +70,7 @@ def _common(process: Process) -> dict[str, Any]:
         "has_spare_memory": lambda: not machine.was_surprised,
         "boot_id": lambda: str(machine.boots),
         "new_rng": lambda: Random(process.world.random.getrandbits(64)),
+        "new_seed": lambda: process.world.seeds.randbytes(32),
         "disk": machine.disk,
         "wake": lambda wakeup: wakeups[wakeup].send_wakeup(wakeup),
         "clear": clear,

@@ -129,6 +129,7 @@ class Databases:
         "is_digesting",
         "once",
         "repairs",
+        "seed",
         "users",
         "warnings",
     )
@@ -138,6 +139,7 @@ class Databases:
         self._others: dict[Number, Store] = {}
         self._titles: dict[str, list[str]] = {}  # by their part before the first dot
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
+        self.seed = b""  # of the random numbers; see `rng`
         self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_digesting = False  # the entry being applied is digested
         self.once: OnceSessions  # set by the applier, which runs the writes that they wrap
@@ -279,6 +281,7 @@ class Databases:
             other.watches.clear()
             other.flush()
         self.full_checks.faults.clear()
+        self.seed = b""
         self.count = COUNT_FIRST
 
     def dump(self) -> Iterator[tuple[Any, int, Any, int | None]]:

@@ -1,38 +1,59 @@
 """Random numbers that are the same on every node, and cheap to seed for each command.
 
-Seeding `random.Random` takes microseconds, longer than most commands run. This generator
-(`_rng.SplitMix`) has only 64 bits of state. Do not use it for secrets.
+A command's numbers follow from the cluster's seed and the command's place in the log. Places alone
+would repeat: in another group, after a restore, and in a copy of the cluster. All of those begin
+with a new term, so each leader puts a seed from its operating system into its first entry.
+
+Older releases ignore those seeds, and leave them out of their snapshots. So a cluster has no seed
+until the agreement that raises it to `rules.RANDOM_SEEDS` brings one, or the snapshot that it is
+founded on. Until then, the place alone decides, and leaders' seeds are ignored.
+
+Seeding `random.Random` takes microseconds, longer than most commands run, so we use
+`_rng.Generator`. Its numbers can be predicted from earlier ones. Do not use it for secrets.
 """
 
 from __future__ import annotations
 
+import hashlib
 import random
 from typing import Any, Final
 
-from pyraft_fast._native._rng import SplitMix
+from pyraft_fast._native._rng import Generator
 
 _MASK: Final = 2**64 - 1
 
 
 class SeededRandom(random.Random):
-    """A `random.Random` whose sequence depends only on the integer it was seeded with.
+    """A `random.Random` whose sequence depends only on its seed.
 
     Commands use `random()`, which gives the same floats under every Python version.
     """
 
-    _source: SplitMix
+    _source: Generator
+    _has_cluster_seed = False
 
     def __new__(cls, *_: object) -> SeededRandom:
         made = super().__new__(cls)
-        made._source = source = SplitMix(0)
+        made._source = source = Generator()
         # Bind the generator's methods directly. Most commands that draw do so only once.
         made.random = source.random  # type: ignore[method-assign]
         made.getrandbits = source.getrandbits  # type: ignore[method-assign]
         return made
 
-    def seed(self, a: object = 0, version: int = 2) -> None:
-        """Start over from `a`, an int (anything else counts as 0)."""
-        self._source.word = a & _MASK if isinstance(a, int) else 0
+    def start(self, seed: bytes, stream: int) -> None:
+        """Begin one of a seed's sequences. The seed is empty in a cluster that has none yet."""
+        self._source.start(seed, stream)
+        self._has_cluster_seed = bool(seed)
+        self.gauss_next = None
+
+    def seed(self, a: object = None, version: int = 2) -> None:
+        """Start over from a number, text or bytes. With None, the numbers simply go on."""
+        if isinstance(a, int):
+            self._source.state = a & _MASK
+        elif not self._has_cluster_seed:
+            self._source.state = 0  # as older releases do
+        elif a is not None:
+            self._source.start(hashlib.sha256(ascii(a).encode()).digest(), 0)
         self.gauss_next = None
 
     # `random.Random` looks this up on the class when it builds integers from bits.
@@ -42,8 +63,17 @@ class SeededRandom(random.Random):
 
     def getstate(self) -> Any:
         """The state, to be given to `setstate`."""
-        return self._source.word
+        return self._source.state
 
     def setstate(self, state: object) -> None:
         """Continue from what `getstate` returned."""
         self.seed(state)
+        if self._has_cluster_seed and isinstance(state, (tuple, list)):
+            self._source.state = tuple(state)
+
+
+def independent_random(seed: bytes) -> SeededRandom:
+    """A generator for code that runs on one node only."""
+    rng = SeededRandom()
+    rng.start(seed, 0)
+    return rng

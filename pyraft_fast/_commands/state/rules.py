@@ -66,3 +66,4 @@ KEY_RANGES: Final = 8  # in a write that a handler calls, `Index.by_key` takes s
 # Level 9, release 0.9
 COUNTED_SOURCES: Final = 9  # a handler's fingerprint counts the source of what it cannot follow
 OWN_CODECS: Final = 9  # in a machine's values, only a leaf is stored as pydantic's JSON
+RANDOM_SEEDS: Final = 9  # random numbers depend on a seed that each leader renews

@@ -56,7 +56,7 @@ cdef class Applier:
     cdef public long long commands_total
     cdef public object snapshot_wanted
     cdef public object _rng
-    cdef public object _rng_seed
+    cdef object _rng_stream, _local_rng
     cdef public double _runs_until
 
     @cython.locals(began=double, now=double, waited_for=bint)

@@ -22,7 +22,7 @@ from pyraft_fast._commands.state.agreement import (
 )
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN, RAW_DEPTHS, SCRIPT, thaw_in_steps
 from pyraft_fast._commands.state.computed import SIGNATURE, ResultHeader, outdate
-from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._commands.state.rng import SeededRandom, independent_random
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.system import OS, System
@@ -53,8 +53,8 @@ from pyraft_fast.errors import InvariantError, RaftException, check
 from pyraft_fast.protocol._plain import PackedArgument
 
 SIGNATURE_AT: Final = _entry.HEADER_SIZE + 1
-POSITION_BITS: Final = 20  # low bits of a random seed: the command's position in its entry
-PIGGYBACKED: Final = 1 << 19  # set in the position of a read, so that it shares no write's seed
+POSITION_BITS: Final = 20  # low bits of a random stream: the command's position in its entry
+PIGGYBACKED: Final = 1 << 19  # set in the position of a read, so that it shares no write's stream
 RUN_SECONDS: Final = 0.0001  # how long background applying runs before it yields the processor
 ITEMS_PER_SLICE: Final = 512  # snapshot items loaded between clock checks
 FOUNDING_INDEX_MAX: Final = 2  # the first membership is entry 1, or 2 after a restore
@@ -128,7 +128,8 @@ class Applier:
         self.commands_total = 0
         self.snapshot_wanted: tuple[str, int, int] | None = None
         self._rng = SeededRandom(0)
-        self._rng_seed = 0
+        self._rng_stream = 0
+        self._local_rng = independent_random(system.new_seed())
         self._runs_until = 0.0
 
     def check_with(self, outcomes: OutcomeLog) -> None:
@@ -161,11 +162,13 @@ class Applier:
 
     @property
     def rng(self) -> SeededRandom:
-        """Random numbers that are the same on every node for the command being applied."""
-        seed = (self.index << POSITION_BITS) | self.position
-        if seed != self._rng_seed:
-            self._rng_seed = seed
-            self._rng.seed(seed)
+        """Random numbers. For a command that is being applied, they are the same on every node."""
+        if not self.applying:
+            return self._local_rng
+        stream = (self.index << POSITION_BITS) | self.position
+        if stream != self._rng_stream:
+            self._rng_stream = stream
+            self._rng.start(self._store.databases.seed, stream)
         return self._rng
 
     def record(self, record: bytes | memoryview) -> None:
@@ -531,6 +534,7 @@ class Applier:
         elif kind == _entry.KIND_NOOP:
             if head.index > self.index:
                 self._advance(head)
+                self._renew_seed(bytes(memoryview(record)[_entry.HEADER_SIZE : head.length]))
         elif kind == _entry.KIND_CONFIG:
             if head.index > self.index:
                 self._advance(head)
@@ -544,6 +548,11 @@ class Applier:
                 self.snapshot_wanted = (path, index, term)
         else:
             raise InvariantError(f"a record of kind {kind} in the ring")
+
+    def _renew_seed(self, seed: bytes) -> None:
+        """Take a new leader's seed, if the cluster uses seeds yet."""
+        if seed and self._store.databases.seed:
+            self._store.databases.seed = seed
 
     def _own(self, incarnation: int, start: int, batch: int) -> Ops | None:
         """The recipients of a batch's answers, unless it is from another node or session."""
@@ -655,6 +664,8 @@ class Applier:
         self.term = meta.term
         self.time_ms = meta.time_ms
         self.position = 0
+        self._store.databases.seed = meta.seed
+        self._rng_stream = 0
         self._are_ttls_paused = ttl_pause.is_paused(self._host.store.databases)
         self.commands = 0
         self.log_bytes = 0
@@ -694,4 +705,5 @@ class Applier:
             agreement=store.agreement.encode() if store.agreement != Agreement() else b"",
             is_level_6=store.level >= 6,
             is_level_7=store.level >= 7,
+            seed=store.databases.seed,
         )

@@ -14,7 +14,6 @@ import signal
 import socket
 import ssl
 import threading
-import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -29,12 +28,13 @@ from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.machine_call import copy_command
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.state.handler_warnings import INNER_WRITE, MACHINES_INNER_WRITE
-from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._commands.state.rng import SeededRandom, independent_random
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.loop import new_loop
 from pyraft_fast._ipc.os_threads import run_greenlets, start_thread, wait_for_event
+from pyraft_fast._ipc.system import OS
 from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
@@ -198,7 +198,7 @@ class Engine:
         """
         service = self._service
         if service is None or not self.in_loop():
-            return SeededRandom(time.time_ns())
+            return independent_random(OS.new_seed())
         return service.shard.applier.rng
 
     @property

@@ -17,12 +17,21 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import Agreement, read_agreement
-from pyraft_fast._commands.state.codes import DATABASE, TREE, WATCH, freeze, shift_clock, thaw
+from pyraft_fast._commands.state.codes import (
+    DATABASE,
+    TREE,
+    WATCH,
+    freeze,
+    shift_clock,
+    shifted,
+    thaw,
+)
 from pyraft_fast._commands.state.counters import advance_counters
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.timer_holds import by_the_calendar, is_timer
 from pyraft_fast._commands.types import RedisList
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.system import OS
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._server.process.startup import make_folder
@@ -92,15 +101,21 @@ def put_beside(
 
 def write_first(store: Store, folder: str, nid: str) -> None:
     """Write a store's keys as a new cluster's first snapshot. Raises StorageError, CommandError."""
-    ends = {key: abs(deadline) for key, deadline in store.deadlines.items()}
-    items = [(key, *freeze(value), ends.get(key)) for key, value in store.data.pairs()]
+    items = [(key, *freeze(value), store.deadlines.get(key)) for key, value in store.data.pairs()]
     _write(iter(items), time.time_ns() // 1_000_000, folder, nid)
 
 
 def _write(items: Items, now: int, folder: str, nid: str) -> None:
     target = NodeFile.LOAD.path(folder, nid)
     head = snapshot.Meta(
-        cluster=0, index=1, term=1, time_ms=now, membership=b"", sessions={}, keys=0
+        cluster=0,
+        index=1,
+        term=1,
+        time_ms=now,
+        membership=b"",
+        sessions={},
+        keys=0,
+        seed=OS.new_seed(),
     )
     with contextlib.suppress(OSError):  # left by an interrupted start
         os.unlink(target + names.TEMPORARY)
@@ -133,8 +148,7 @@ def restored(folder: str, nid: str) -> str:
 def _by_the_wall(items: Items, shift_ms: int) -> Items:
     """Convert deadlines for a new cluster, whose log clock starts equal to the wall clock.
 
-    In the file they are on the old log's clock or, if negative, on the wall clock
-    (`_commands.state.store`).
+    Durations are on the old log's clock. Dates are on the wall clock, and stay as they are.
     """
     title, has_timers = 0, None
     for key, code, plain, deadline in items:
@@ -146,10 +160,8 @@ def _by_the_wall(items: Items, shift_ms: int) -> Items:
             has_timers = is_timer(title, plain)
         if has_timers:
             plain = by_the_calendar(plain, shift_ms)
-        if deadline is not None:
-            deadline = deadline + shift_ms if deadline >= 0 else -deadline
         shift_clock(code, plain, shift_ms)
-        yield key, code, plain, deadline
+        yield key, code, plain, shifted(deadline, shift_ms)
 
 
 def _fingerprint(path: str) -> str:

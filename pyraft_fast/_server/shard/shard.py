@@ -101,7 +101,7 @@ class Shard:
         state = self.state = ShardState(host)
         link = self.link = Link(loop, spawn, state, arm)
         self.versions: Versions = ReplayingVersions(
-            host, loop, self._version_owner(), settings.folder, system.disk
+            host, loop, self._version_owner(system), settings.folder, system.disk
         )
         versions = self.versions
         versions.accepts_changes, versions.databases = settings.accept_changes, settings.databases
@@ -221,7 +221,7 @@ class Shard:
         """Whether a replicated command is running, rather than a read on this node alone."""
         return self.applier.applying and not self.applier.position & PIGGYBACKED
 
-    def _version_owner(self) -> VersionOwner:
+    def _version_owner(self, system: System) -> VersionOwner:
         return VersionOwner(
             write_ahead=self._write_ahead,
             send_note=self.link.send_note,
@@ -232,6 +232,7 @@ class Shard:
             is_loading=lambda: self.state.is_loading,
             save_copy=lambda saved, path: self.saving.save_copy(saved, path),
             describe=lambda it: it._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill),
+            new_seed=system.new_seed,
         )
 
     def _update_loading(self) -> None:

@@ -47,6 +47,7 @@ from pyraft_fast._commands.state.computed import PART, do_part
 from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count, do_full_check
 from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.repairs import REPAIR, do_repair
+from pyraft_fast._commands.state.rules import RANDOM_SEEDS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.ttl_pause import EXTEND, do_extend
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH
@@ -59,6 +60,7 @@ from pyraft_fast._commands.upgrades import (
 )
 from pyraft_fast._commands.words import Words
 from pyraft_fast._development import is_under_dev
+from pyraft_fast._ipc.system import OS
 from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.host import Host
@@ -91,6 +93,7 @@ class VersionOwner:
     is_loading: Callable[[], bool]  # a snapshot
     save_copy: Callable[[Future, str], bool]  # `MigrationHost.save`
     describe: Callable[[Program], Program]  # adds clock and memory
+    new_seed: Callable[[], bytes] = OS.new_seed
 
 
 def refusal(name: str, nids: Iterable[str]) -> TryAgain:
@@ -118,13 +121,15 @@ def needs_upgrade(name: str, older: list[str], silent: list[str]) -> TryAgain:
 
 
 def do_agree(node: Context, words: Words) -> bool:
-    """Apply `AGREE index agreement`, if the current agreement is still that of entry `index`."""
+    """Apply `AGREE index agreement [seed]`, if the current agreement is that of entry `index`."""
     store = node.store
     if store.agreement.index != words[1]:
         return False  # it was made without knowing the newest one
     agreement = read_agreement(words[2])
     if store.level < LEVEL_MIN <= agreement.level and is_converting(store):
         return False  # the two levels convert items in different ways
+    if len(words) > 3:
+        store.databases.seed = words[3]
     store.agree(agreement._replace(index=store.version))
     return True
 
@@ -463,7 +468,10 @@ class Versions:
 
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
-        self.owner.write_ahead([AGREE, agreement.index, changed.encode()])
+        words = [AGREE, agreement.index, changed.encode()]
+        if agreement.level < RANDOM_SEEDS <= changed.level:
+            words.append(self.owner.new_seed())
+        self.owner.write_ahead(words)
         if changed.level > max(agreement.level, LEVEL_MIN):
             self.owner.write_ahead([NEEDS_RELEASE[changed.level]])
 

@@ -82,7 +82,9 @@ class MachineExecutor(Executor):
         """The random generator of the call that is being computed."""
         if self._seeded != self._calls:
             self._seeded = self._calls
-            self._rng.seed((self._transaction.store.now_ms << 20) + self._calls % (1 << 20))
+            store = self._transaction.store
+            stream = ((store.now_ms << 20) + self._calls % (1 << 20)) % (1 << 64)
+            self._rng.start(store.databases.seed, stream)
         return self._rng
 
     # Computing
