@@ -100,6 +100,7 @@ include "_keyspace_strings.pxi"
 include "_keyspace_views.pxi"
 include "_keyspace_raw.pxi"
 include "_keyspace_outcome.pxi"
+include "_keyspace_sharing.pxi"
 include "_keyspace_writing.pxi"
 include "_keyspace_enums.pxi"
 include "_keyspace_full_check.pxi"
@@ -831,6 +832,13 @@ cdef class Keyspace(GrowingDict):
             return tracker.read_copy(key, value)
         return value
 
+    cdef object walked(self, object key):
+        """The value at `key`, as a loop over all values gets it."""
+        value = self.handed(key, self.live(key))
+        if self.tracker.keeping() and not is_fixed(<PyObject*> value):
+            self.tracker.stored.check_at_end(key)  # `fetch_all` skips a large keyspace
+        return value
+
     cdef object fetched(self, object key, PyObject* found):
         """The value `found` at `key`, as it is handed out and tracked."""
         self.tracker.guard.change(key)
@@ -1015,6 +1023,8 @@ cdef class Keyspace(GrowingDict):
         self.swap(other)
         self.warm, other.warm = other.warm, self.warm
         self.exposed, other.exposed = other.exposed, self.exposed
+        if self.deadlines is not None:
+            self.tracker.stored.exchange(other.tracker.stored)
 
     def values(self, /):
         """As `dict.values`."""

@@ -238,12 +238,12 @@ class LiveItems(ItemsView):
     def __iter__(self):
         cdef Keyspace data = self._mapping
         for key in data:
-            yield key, data.handed(key, data.live(key))
+            yield key, data.walked(key)
 
     def __reversed__(self):
         cdef Keyspace data = self._mapping
         for key in reversed(data):
-            yield key, data.handed(key, data.live(key))
+            yield key, data.walked(key)
 
 
 class LiveValues(ValuesView):
@@ -254,9 +254,9 @@ class LiveValues(ValuesView):
     def __iter__(self):
         cdef Keyspace data = self._mapping
         for key in data:
-            yield data.handed(key, data.live(key))
+            yield data.walked(key)
 
     def __reversed__(self):
         cdef Keyspace data = self._mapping
         for key in reversed(data):
-            yield data.handed(key, data.live(key))
+            yield data.walked(key)

@@ -4,12 +4,13 @@
 # a list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
 # Assignments are checked as they happen. In-place changes are checked when the handler ends.
 #
-# This is the fast path for valid values. `_commands.state.value_check` explains errors, restores
-# old values and makes copies.
+# This is the fast path for valid values. `_commands.state.value_check` explains errors, and
+# restores old values.
 
 cdef enum:
     FEW = 8  # entries
     SMALL = 64
+    RECORD_VALUES_MAX = 4096  # at all depths; such a container takes microseconds to check in full
     NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
     PLACES_MAX = 1 << 17  # shared containers visited before we assume a cycle
     UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
@@ -32,7 +33,9 @@ cdef class StoredContainers:
     A fetched container may be large and have changed in one spot. So if it has more than FEW
     entries, we descend only into the newest one and those that the command's words name. One that
     has grown by an eighth, as after `update`, is checked in full, which costs no more than growing.
-    `_commands.state.full_checks` covers the parts that this or the command's digest leaves out.
+
+    Whatever that leaves out is surveyed next, if the container has at most RECORD_VALUES_MAX
+    values. `_commands.state.full_checks` covers larger ones, and what the digest leaves out.
     """
 
     cdef dict placed  # key -> whether its container is new, and needs a full check
@@ -48,11 +51,14 @@ cdef class StoredContainers:
     cdef bint takes_enums  # without a checker to ask
     cdef bint has_enums  # `fits` has accepted a member of an enum
     cdef dict with_enums  # key -> whether all of its container was visited
+    cdef dict unsurveyed  # has the keys whose containers were visited only in part, or not at all
+    cdef public bint surveys  # the level asks for that
     cdef readonly dict unchecked  # key -> the handlers that fetched it since its last full check
 
     def __cinit__(self):
         self.placed, self.fetched, self.sizes = {}, {}, {}
         self.with_enums = {}
+        self.unsurveyed = {}
         self.unchecked = {}
 
     cdef object put(self, Keyspace data, object key, object value):
@@ -231,12 +237,84 @@ cdef class StoredContainers:
                 wrong = [key] if wrong is None else [*wrong, key]
             elif found == HOLDER:
                 shared = [key] if shared is None else [*shared, key]
-        if wrong is not None:
-            self.checker.mend(data, wrong, self.fetched, self)
-        if shared is not None:
-            PyDict_Clear(self.fetched)  # its references would distort the counts
-            self.checker.separate(data, shared, self.placed, self, <size_t> <void*> result, error)
+        try:
+            if wrong is not None:
+                self.checker.mend(data, wrong, self.fetched, self)
+        except TypeError:
+            if not self.surveys:  # older levels stop here
+                raise
+            for key in wrong:
+                self.check_at_end(key)
+            self.check_the_rest(data, shared, result, error)
+            raise
+        return self.check_the_rest(data, shared, result, error)
+
+    cdef int check_the_rest(self, Keyspace data, list shared, result, error) except -1:
+        """Copy the shared parts at these keys, and survey what has not been visited."""
+        cdef PyObject* value
+        if shared is None and not self.unsurveyed:
+            return 0
+        # Backups and the variables in a traceback would distort the counts of references.
+        PyDict_Clear(self.fetched)
+        if error is not None:
+            self.checker.release_frames(error)
+        for key in shared or ():
+            ignored_ids = self.temporary_ids(result)
+            value = PyDict_GetItemWithError(data, key)
+            if kind_of(value) == &PyTuple_Type or (
+                key in self.placed and is_held_elsewhere(value, 1, ignored_ids)
+            ):
+                data[key] = copied(data[key], self.checker.copy)
+            else:
+                chooser = None if self.placed.get(key) else self
+                separate(data, key, chooser, ignored_ids, self.checker.copy)
+        refusal = ""
+        for key in self.unsurveyed:
+            reason = self.survey_record(data, key, result)
+            refusal = refusal or reason
+        if refusal:
+            raise TypeError(refusal)
         return 0
+
+    cdef list temporary_ids(self, object result):
+        """An id for each reference that ends with the command."""
+        return [<size_t> <void*> result, *map(id, self.words)]
+
+    cdef str survey_record(self, Keyspace data, object key, object result):
+        """Check all of a container, now or later. Returns why a part of it was removed, or ""."""
+        cdef PyObject* value = PyDict_GetItemWithError(data, key)
+        if value == NULL or nature(<object> value) != HOLDER:  # a packed value needs no check
+            return ""
+        cdef Survey found = survey(<object> value, RECORD_VALUES_MAX)
+        reason = ""
+        if found.has_unstorable and found.values_left >= 0:
+            reason = self.checker.strip_unstorable(key, <object> value)
+        if found.values_left < 0 or (found.has_unstorable and not reason):
+            self.check_later(key)
+            return ""
+        if found.has_shared:
+            separate(data, key, None, self.temporary_ids(result), self.checker.copy)
+        if found.has_enums:
+            self.with_enums[key] = True
+        return reason
+
+    cdef int check_at_end(self, object key) except -1:
+        if self.surveys:
+            self.unsurveyed[key] = None
+        return 0
+
+    def follow_key(self, old, StoredContainers target not None, new, /):
+        """A command has moved a value, perhaps to another database. Its checks go with it."""
+        handlers = self.unchecked.pop(old, None)
+        if old in self.fetched or old in self.placed or old in self.unsurveyed:
+            handlers = {self.checker.handler, *(handlers or ())}
+            if target is self:
+                self.check_at_end(new)
+        if handlers is not None and len(target.unchecked) < UNCHECKED_MAX and is_name(new):
+            target.unchecked[new] = handlers
+
+    cdef void exchange(self, StoredContainers other) noexcept:
+        self.unchecked, other.unchecked = other.unchecked, self.unchecked
 
     cdef int classify(self, Keyspace data, object key, bint is_placed, bint is_new) except -1:
         """WRONG if the value at `key` cannot be stored, or HOLDER if part of it is shared."""
@@ -251,6 +329,8 @@ cdef class StoredContainers:
             return WRONG
         if self.is_partial and (not is_new or key in self.fetched):
             self.check_later(key)
+        if self.is_partial and not is_new:
+            self.check_at_end(key)
         if self.has_enums:
             self.with_enums[key] = is_new
         return HOLDER if self.is_shared else PLAIN
@@ -333,7 +413,7 @@ cdef class WriteHandler:
             self.check_expiries()
         refusal = None
         try:
-            if PyDict_Size(stored.placed) or PyDict_Size(stored.fetched):
+            if stored.placed or stored.fetched or stored.unsurveyed:
                 stored.handler = self.name
                 stored.end(self.data, result, error)
         except TypeError as unstorable:
@@ -343,6 +423,8 @@ cdef class WriteHandler:
             PyDict_Clear(stored.placed)
             PyDict_Clear(stored.fetched)
             PyDict_Clear(stored.sizes)
+            if stored.unsurveyed:
+                PyDict_Clear(stored.unsurveyed)
             if stored.with_enums:
                 stored.store_enums(self.data)
             if touched:

@@ -199,8 +199,13 @@ class StoredContainers:
     words: Final[Any]
     unchecked: Final[dict[Any, set[str | None]]]
 
+    surveys: bool
+
+    def follow_key(self, old: Any, target: StoredContainers, new: Any, /) -> None: ...
     def chosen(self, held: Any) -> Any: ...
     def named(self, held: Any) -> list[Any]: ...
+
+def separate_shared(data: Keyspace, key: Any, copier: Callable[[Any], Any], /) -> bool: ...
 
 @final
 class FullCheck:

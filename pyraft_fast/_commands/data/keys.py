@@ -185,6 +185,7 @@ def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
     deadline = store.deadlines.get(old)
     store.delete(old)
     store.put_whole(new, value, deadline)
+    store.tracker.stored.follow_key(old, store.tracker.stored, new)
     return True
 
 
@@ -266,6 +267,8 @@ def do_move(context: Context, words: Words) -> int:
     if not store.databases.change(number, "move", give):
         return 0
     store.delete(words[1])
+    target = store.databases.enter(number)
+    store.tracker.stored.follow_key(words[1], target.tracker.stored, words[1])
     return 1
 
 

@@ -145,8 +145,8 @@ class Databases:
         self.once: OnceSessions  # set by the applier, which runs the writes that they wrap
         self.users = Users(self)
         self.repairs = Repairs(self)
-        self.full_checks = FullChecks(main.outcome)
         self.warnings = HandlerWarnings()
+        self.full_checks = FullChecks(main.outcome, self.warnings)
         # For program commands whose first argument is a key in a named store: that store's data.
         self.first_keys: dict[str, Any] = {}
 

@@ -2,8 +2,8 @@
 
 A handler's own check and digest see only a few entries of a large container, and note its key
 (`StoredContainers.unchecked`). `_server.digests.check_scheduler` proposes an entry with such keys.
-Every node then digests their values, replaces the members of enums, and looks for values that
-cannot be stored.
+Every node then digests their values, replaces the members of enums, copies shared parts, and looks
+for values that cannot be stored.
 
 The notes and the faults belong to one node, and are in no snapshot. So the entry's outcome depends
 only on its words and the data.
@@ -14,10 +14,19 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from pyraft_fast._commands.state.copies import copy_other
+from pyraft_fast._commands.state.handler_warnings import SHARED_PART, HandlerWarnings
 from pyraft_fast._commands.state.interfaces import Database, Key
 from pyraft_fast._commands.state.unstorable import SHOWN_MAX, snapshot_fault, strip
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._native._keyspace import FullCheck, Outcome, digest, mix, storable_with_enums
+from pyraft_fast._native._keyspace import (
+    FullCheck,
+    Outcome,
+    digest,
+    mix,
+    separate_shared,
+    storable_with_enums,
+)
 
 logger = get_logger(__name__)
 
@@ -37,10 +46,16 @@ def name_of(store: Database, key: Key) -> str:
     return f"{name} in database {store.number}" if store.number else name
 
 
+def handlers_in(outcome_name: str) -> list[str]:
+    """The handlers that had fetched the key of a check, by the name of its outcome."""
+    return outcome_name.rpartition(" after ")[2].split(", ")
+
+
 class FullChecks:
     """Runs the checks of one node, and remembers what they have found."""
 
-    def __init__(self, outcome: Outcome) -> None:
+    def __init__(self, outcome: Outcome, warnings: HandlerWarnings) -> None:
+        self._warnings = warnings
         self._outcome = outcome
         self._oversized: set[str] = set()
         self.faults: dict[tuple[int | str, Key], str] = {}  # by database and key
@@ -58,7 +73,7 @@ class FullChecks:
         """Check one key, and return how many values that took."""
         name = name_of(store, key)
         handlers = sorted(filter(None, store.tracker.stored.unchecked.pop(key, ())))
-        suspects = f" after {', '.join(handlers)}" if handlers else ""
+        suspects = f" after {', '.join(handlers) or 'a handler'}"
         check = FullCheck(store.data, key, VALUES_MAX)
         self._outcome.add_check(f"{FULL_CHECK} of {name}{suspects}", mix(digest(key), check.digest))
         cost = KEY_COST + min(check.values, VALUES_MAX)
@@ -68,6 +83,9 @@ class FullChecks:
             fault = snapshot_fault(store.data.get_unpacked(key))
         elif check.values > VALUES_MAX:
             self._warn_of_size(name)
+        separates = store.tracker.stored.surveys and check.values <= VALUES_MAX
+        if separates and separate_shared(store.data, key, copy_other):
+            self._warnings.warn(handlers[0] if len(handlers) == 1 else None, SHARED_PART, name)
         self.cost += cost
         self._note_fault((store.number, key), fault and f"{name}: {fault}")
         return check.values

@@ -29,8 +29,12 @@ KEPT_CHANGES: Final = (
     "change, or return the error instead of raising it if the changes are meant to stay"
 )
 STRIPPED_VALUE: Final = (
-    "put a value that cannot be stored into a large container. Only that value was removed, so "
+    "put a value that cannot be stored deep into a list or dict. Only that value was removed, so "
     "check what is left around it: {0}"
+)
+SHARED_PART: Final = (
+    "has used {0}, in which a list or dict was also held elsewhere. It is a copy now, but a change "
+    "in the last moments may have reached both places. Store copy.deepcopy(part) instead"
 )
 TUPLE_ARGUMENT: Final = (
     "was called with a tuple, which a write gets as a list. Pass a list, and write "

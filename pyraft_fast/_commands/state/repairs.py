@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from pyraft_fast._commands.state import rules
@@ -38,6 +38,11 @@ class Declaration(NamedTuple):
     is_majority: bool  # a majority had those data
     culprit: str  # the handler or script that differed, FULL_CHECK or ""; see `Repairs.record`
     text: str  # what happened, for the operator
+    suspects: Sequence[str] = ()  # for FULL_CHECK, the write handlers that had fetched the key
+
+    def words(self) -> list[Any]:
+        """The entry. Older releases can read one that has no suspects."""
+        return [REPAIR, *(self if self.suspects else self[:-1])]
 
 
 def do_repair(context: Context, words: Words) -> None:
@@ -73,7 +78,11 @@ class Repairs:
         return int(self._get(RECORD, "count") or 0)
 
     def record(self, declaration: Declaration) -> None:
-        """Count a repair, and suspend its culprit. If a majority agreed, it has a second chance."""
+        """Count a repair, and suspend its culprit.
+
+        It has a second chance if a majority agreed. So have the suspects of a full check, since
+        only one of them may be to blame.
+        """
         self._put(RECORD, "count", declaration.number)
         self._put(RECORD, "last", declaration.text)
         culprit, level = declaration.culprit, self._databases.enter(0).level
@@ -82,14 +91,22 @@ class Repairs:
         if is_unattributed or (culprit and has_chance and not self.is_suspect(culprit)):
             self._suspect(culprit)
         elif culprit:
-            self._put(SUSPENDED, culprit, self._code_of(culprit))
-            for name in list(self._databases.enter(SUSPENDED).data)[:-SUSPENDED_MAX]:
-                self._databases.enter(SUSPENDED).delete(name)
-            self._renew_rows()
+            self._suspend(culprit)
+        for name in declaration.suspects:
+            if self.is_suspect(name):
+                self._suspend(name)
+            else:
+                self._suspect(name)
         self.on_entry(declaration)
 
+    def _suspend(self, name: str) -> None:
+        self._put(SUSPENDED, name, self._code_of(name))
+        for oldest in list(self._databases.enter(SUSPENDED).data)[:-SUSPENDED_MAX]:
+            self._databases.enter(SUSPENDED).delete(oldest)
+        self._renew_rows()
+
     def is_suspect(self, name: str) -> bool:
-        """Whether a command has differed on a minority lately."""
+        """Whether a command has used up its first chance lately."""
         return self.has_differed(name, self._databases.enter(0).now_ms - RECURS_MS)
 
     def has_differed(self, name: str, since_ms: int) -> bool:

@@ -67,3 +67,5 @@ KEY_RANGES: Final = 8  # in a write that a handler calls, `Index.by_key` takes s
 COUNTED_SOURCES: Final = 9  # a handler's fingerprint counts the source of what it cannot follow
 OWN_CODECS: Final = 9  # in a machine's values, only a leaf is stored as pydantic's JSON
 RANDOM_SEEDS: Final = 9  # random numbers depend on a seed that each leader renews
+SEPARATE_PARTS: Final = 9  # shared lists and dicts are copied, whatever their container's size
+SUSPECTED_HANDLERS: Final = 9  # a full check that differs twice suspends the key's handlers

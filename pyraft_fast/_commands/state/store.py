@@ -33,6 +33,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.notifications.changes import KeyObservers
 from pyraft_fast._commands.notifications.channels import Channels
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.background_jobs import BackgroundJobs
 from pyraft_fast._commands.state.behaviour import Behaviour
@@ -220,6 +221,7 @@ class Store:
     def _behave(self, level: int) -> None:
         self.behaviour: Behaviour = OLD_BEHAVIOURS.get(level) or Behaviour()
         self.tracker.digests_bytes = self.behaviour.digests_bytes
+        self.tracker.stored.surveys = level >= rules.SEPARATE_PARTS
         if isinstance(self.number, int):
             self.tracker.has_plain_lists = self.behaviour.has_plain_lists
         self._digests_updates: bool = self.behaviour.digests_updates  # read by most writes
@@ -692,7 +694,7 @@ class Context(Protocol):
 
     @property
     def random(self) -> Random:
-        """Random numbers, seeded by the command's place in the log."""
+        """Random numbers, seeded for this command."""
 
 
 class Dump:

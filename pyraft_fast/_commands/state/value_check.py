@@ -5,29 +5,25 @@ value into a list or dict that is already stored, we find out when the handler r
 container is then rolled back as far as its old contents are known, and invalid values are always
 removed.
 
-A stored container must also have a single owner. One that is referenced elsewhere, such as a
-default argument, is copied.
-
 `_keyspace.WriteHandler` detects these cases, and this module handles them.
 """
 
 from __future__ import annotations
 
-import sys
 import traceback
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.copies import copied, copy_other
+from pyraft_fast._commands.state.copies import copy_other
 from pyraft_fast._commands.state.handler_warnings import (
     DROPPED_EXPIRY,
     KEPT_CHANGES,
     STRIPPED_VALUE,
 )
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.state.unstorable import fault_of, kind_of_key, strip
-from pyraft_fast._commands.types import ExpiringHash, RedisList
+from pyraft_fast._commands.state.unstorable import fault_of, kind_of_key, snapshot_fault, strip
+from pyraft_fast._commands.types import RedisList
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._keyspace import (
@@ -127,29 +123,20 @@ class ValueChecker:
         if reason:
             raise TypeError(reason)
 
-    def separate(
-        self,
-        data: dict[Any, Any],
-        keys: Iterable[Any],
-        placed: dict[Any, bool],
-        stored: StoredContainers,
-        result: int,
-        error: BaseException | None,
-    ) -> None:
-        """Copy the values at `keys` that are referenced elsewhere. `placed` were just assigned.
+    def strip_unstorable(self, key: object, value: object) -> str:
+        """Remove what would make snapshots fail from a container, and say why. Or return ""."""
+        if not snapshot_fault(value):
+            return ""
+        reason = fault_of(key, value, self._is_storable)
+        self._store.databases.warnings.warn(self.handler, STRIPPED_VALUE, reason)
+        strip(value, self._is_storable, 0, ())
+        return reason
 
-        References from the command's words and from its result, given by id, are temporary and do
-        not count. An error's traceback keeps the handler's variables alive, so it is cleared first.
-        """
+    def release_frames(self, error: BaseException | None) -> None:
+        """An error's traceback keeps the handler's variables alive. Clear them."""
         while error is not None:
             traceback.clear_frames(error.__traceback__)
             error = error.__context__
-        known = [result, *map(id, stored.words)]
-        for key in keys:
-            if isinstance(data[key], tuple) or (key in placed and has_others(data, key, known)):
-                data[key] = copied(data[key])
-            else:
-                separate(data[key], places if placed.get(key) else stored.chosen, known)
 
 
 def put_back(value: object, held: Any, stored: StoredContainers) -> None:
@@ -173,37 +160,3 @@ def put_back(value: object, held: Any, stored: StoredContainers) -> None:
     elif isinstance(value, tuple) and held is not None:
         for part, old in zip(value, held, strict=True):
             put_back(part, old, stored)
-
-
-# One owner per container
-
-
-def holders(container: Any, place: Any) -> int:
-    """The reference count of `container[place]`, including the reference that this call adds."""
-    return sys.getrefcount(container[place])
-
-
-ALONE: Final = holders([[]], 0)
-
-
-def has_others(container: Any, place: Any, known: Sequence[int]) -> bool:
-    """Whether `container[place]` is referenced elsewhere. `known` has an id per reference to
-    ignore.
-    """
-    return holders(container, place) - known.count(id(container[place])) > ALONE
-
-
-def separate(value: Any, chosen: Callable[[Any], Iterable[Any]], known: Sequence[int]) -> None:
-    """Replace shared containers inside `value` with copies, at the positions `chosen` selects."""
-    if not isinstance(value, (dict, list, RedisList)):
-        return
-    for place in chosen(value):
-        if isinstance(value[place], (tuple, ExpiringHash)) or has_others(value, place, known):
-            value[place] = copied(value[place])
-        else:
-            separate(value[place], chosen, known)
-
-
-def places(value: Any) -> Iterable[Any]:
-    """All keys of a dict, or all indexes of a list."""
-    return list(value) if isinstance(value, dict) else range(len(value))

@@ -20,7 +20,7 @@ KEYS_MAX: Final = 1000  # in one entry
 KEYS_LENGTH_MAX: Final = 64 * KIB  # their total length, unless there is only one
 OVERDUE_SECONDS: Final = 15  # before a follower proposes
 RECHECK_SECONDS: Final = 10  # for a key with a fault, which a built-in command may have removed
-AFTER_REPAIR_MS: Final = 60_000  # no handler was suspended, so repairs could follow without a break
+AFTER_REPAIR_MS: Final = 60_000
 
 
 class CheckScheduler:
@@ -47,13 +47,19 @@ class CheckScheduler:
             for number, key in self._checks.faults:
                 databases.enter(number).tracker.stored.unchecked.setdefault(key, set())
         store = self._next_database()
-        if store is None or databases.repairs.has_differed(FULL_CHECK, now_ms - AFTER_REPAIR_MS):
+        if store is None or self._is_paused(now_ms):
             return
         is_due = self._checks.cost == 0 if is_leader else self._is_overdue(store)
         if is_due:
             self._awaited = None
             self._last_database = int(store.number)
             self._propose([FULL_CHECK, store.number, _oldest_keys(store)])
+
+    def _is_paused(self, now_ms: int) -> bool:
+        """Older levels suspend no handler after a check, so repairs would follow without a break."""
+        if self._store.level >= rules.SUSPECTED_HANDLERS:
+            return False
+        return self._store.databases.repairs.has_differed(FULL_CHECK, now_ms - AFTER_REPAIR_MS)
 
     def _next_database(self) -> Store | None:
         stores = self._store.databases.selectable()

@@ -19,8 +19,8 @@ from typing import Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
-from pyraft_fast._commands.state.full_checks import FULL_CHECK
-from pyraft_fast._commands.state.repairs import RECURS_MS, REPAIR, SCRIPTS, Declaration
+from pyraft_fast._commands.state.full_checks import FULL_CHECK, handlers_in
+from pyraft_fast._commands.state.repairs import RECURS_MS, SCRIPTS, Declaration
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.digests.guard import CURE
 from pyraft_fast._server.digests.peers import Stuck
@@ -171,6 +171,9 @@ class Repair:
         else:
             text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
             text += f"; {culprit!r} was suspended" if suspended else ""
+        suspects = self._suspects() if culprit == FULL_CHECK else []
+        for name in filter(self._repairs.is_suspect, suspects):
+            text += f"; {name!r} was suspended, because data that it used have differed before"
         declaration = Declaration(
             self._repairs.count + 1,
             self._clocks.now_ms() + VALID_MS,
@@ -180,8 +183,21 @@ class Repair:
             is_majority,
             culprit,
             text,
+            suspects,
         )
-        self._link.propose_control([REPAIR, *declaration])
+        self._link.propose_control(declaration.words())
+
+    def _suspects(self) -> list[str]:
+        """The write handlers that had fetched the keys whose full checks differ."""
+        if self._host.store.level < rules.SUSPECTED_HANDLERS:
+            return []
+        checks = [name for name in self._guard.search.names if name.startswith(FULL_CHECK)]
+        names = {name for check in checks for name in handlers_in(check)}
+        return sorted(filter(self._is_offered, names))
+
+    def _is_offered(self, name: str) -> bool:
+        """Whether the program has a write of this name, in whichever worker."""
+        return any(f":{key}".endswith(f":{name}") for key in self._versions.mine.offers)
 
     def _culprit(self) -> str:
         """The handler or script that differed first. Built-in commands are never suspended.
@@ -193,7 +209,7 @@ class Repair:
         first = found[0] if found else ""
         if first.startswith(FULL_CHECK):
             return FULL_CHECK
-        if any(f":{key}".endswith(f":{first}") for key in versions.mine.offers):
+        if self._is_offered(first):
             return "" if versions.machines.machine_of(first) else first
         return next((name for name in found if name.startswith(SCRIPTS)), "")
 
