@@ -36,6 +36,7 @@ HANDLERS = [
     "pyraft_fast/_commands/handlers/arguments.py",
     "pyraft_fast/_commands/handlers/calls.py",
     "pyraft_fast/_commands/handlers/numbers.py",
+    "pyraft_fast/_commands/handlers/replies.py",
     "pyraft_fast/_commands/data/hashes.py",
     "pyraft_fast/_commands/data/keys.py",
     "pyraft_fast/_commands/data/lists.py",

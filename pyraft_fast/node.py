@@ -32,7 +32,8 @@ from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._commands.handlers import numbers
-from pyraft_fast._commands.handlers.calls import HandlerRun, plain_reply, words_of
+from pyraft_fast._commands.handlers.calls import HandlerRun, words_of
+from pyraft_fast._commands.handlers.replies import plain_reply, record_depth_of
 from pyraft_fast._commands.handlers.signatures import table_of
 from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._commands.spec import SPECS
@@ -368,7 +369,10 @@ class RaftNode(NodeContextManager):
             return reply
         command = words_of(words)
         reply = self.propose(command)
-        return plain_reply(reply) if is_callable_from_script(command[0].lower()) else reply
+        name = command[0].lower()
+        if not is_callable_from_script(name):
+            return reply
+        return plain_reply(reply, record_depth_of(name, command))
 
     def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
         """Run a command through the log or as a read, depending on its flags.

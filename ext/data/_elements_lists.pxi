@@ -46,10 +46,13 @@ cdef bint is_equal(object one, object wanted, object items) except -1:
     return found
 
 
-def places_of(items, wanted, Py_ssize_t most, Py_ssize_t scan_max, bint backwards, /):
+def places_of(
+    items, wanted, Py_ssize_t most, Py_ssize_t scan_max, bint backwards, bytes as_bytes=None, /
+):
     """The indexes of the first `most` elements equal to `wanted`, among `scan_max` elements.
 
     With `backwards` the search starts at the end, but indexes still count from the front.
+    Elements that are bytes are compared with `as_bytes`, if that is given.
     """
     cdef PyObject* some[AT_ONCE]
     cdef deque_spot spots[AT_ONCE + 1]
@@ -79,6 +82,8 @@ def places_of(items, wanted, Py_ssize_t most, Py_ssize_t scan_max, bint backward
         for at in range(count):
             if is_for_text and PyUnicode_CheckExact(some[at]):
                 is_found = is_text(some[at], <PyObject*> wanted)
+            elif as_bytes is not None and type(<object> some[at]) is bytes:
+                is_found = <bytes> some[at] == as_bytes
             else:
                 is_found = is_equal(<object> some[at], wanted, items)
                 count = at + 1  # the others may be gone

@@ -40,11 +40,14 @@ def unpacked(value, int raw_depth=NO_DEPTH, /):
     return held.code, take(&source, 0)
 
 
-def packed_has(value, bytes data not None, /):
-    """Whether a packed value contains these bytes, which come from `packb`."""
+def packed_has(value, /, *forms):
+    """Whether a packed value contains one of these byte strings, which come from `packb`."""
     cdef packed_value* held = <packed_value*> value
     if kind_of(<PyObject*> value) != &packed_type:
         raise TypeError(f"{name_of(value)} is no packed value")
-    return memmem(
-        held.data, held.size, PyBytes_AS_STRING(data), <size_t> PyBytes_GET_SIZE(data)
-    ) != NULL
+    cdef bytes data
+    for form in forms:
+        data = <bytes?> form
+        if memmem(held.data, held.size, <char*> data, <size_t> len(data)) != NULL:
+            return True
+    return False

@@ -39,7 +39,13 @@ def without_due(
     fields: dict[Any, Any], deadlines: dict[Any, int], now_ms: int, /
 ) -> dict[Any, Any]: ...
 def places_of(
-    items: Sequence[Any], wanted: object, most: int, scan_max: int, backwards: bool, /
+    items: Sequence[Any],
+    wanted: object,
+    most: int,
+    scan_max: int,
+    backwards: bool,
+    as_bytes: bytes | None = None,
+    /,
 ) -> list[int]: ...
 def long_length(self: Any, /) -> int: ...
 def long_push(self: Any, value: Any, /) -> int: ...

@@ -3,8 +3,12 @@
 The layout:
 
     body      a type byte and a value, as in a file; or 0xF5 and a string for each library
+    typed     only for a handler's record: TYPED_MARK, and the value with its Python types
     version   the RDB version, 2 bytes
-    crc       CRC-64 of body and version, 8 bytes
+    crc       CRC-64 of all that, 8 bytes
+
+Redis ignores what follows the body, so it gets a record's flat form. A record that has no flat form
+has no body, and Redis refuses it. `_commands.data.records` knows the typed part.
 """
 
 from __future__ import annotations
@@ -22,6 +26,7 @@ from pyraft_fast.errors import BadPayload, CommandError
 
 KEY_METADATA: Final = 0xF3
 FUNCTION: Final = 0xF5
+TYPED_MARK: Final = b"pyraft-fast:typed"  # its first byte is no type of Redis
 VERSION: Final = 10  # the version that we write: Redis 7.0
 VERSIONS: Final = frozenset({*range(1, 16), 80})  # the versions that we read; 80 is Valkey 9
 # Nodes of release 0.2 reject these versions, and every type above OLDER_TYPE_MAX.
@@ -44,6 +49,28 @@ def restore_value(data: bytes, shift_ms: int = 0) -> Value:
     or if the value is not supported.
     """
     reader = RdbReader(_opened(data))
+    value = _read_body(reader, shift_ms)
+    if not reader.is_over:
+        raise BadPayload("something follows its end")
+    return value
+
+
+def split_typed(data: bytes) -> tuple[Value | None, bytes] | None:
+    """The flat form and the typed part of a record, or None for any other payload.
+
+    Raises like `restore_value`.
+    """
+    if TYPED_MARK not in data:
+        return None
+    content = _opened(data)
+    reader = RdbReader(content)
+    flat = None if content.startswith(TYPED_MARK) else _read_body(reader, 0)
+    if not content.startswith(TYPED_MARK, reader.place):  # the mark was part of the value
+        return None
+    return flat, content[reader.place + len(TYPED_MARK) :]
+
+
+def _read_body(reader: RdbReader, shift_ms: int) -> Value:
     form = reader.byte()
     if form == KEY_METADATA:
         skip_key_metadata(reader)
@@ -51,8 +78,6 @@ def restore_value(data: bytes, shift_ms: int = 0) -> Value:
     value = read_value(reader, form, shift_ms)
     if reader.trouble:
         raise CommandError(f"Bad data format: {reader.trouble}")
-    if not reader.is_over:
-        raise BadPayload("something follows its end")
     return value
 
 

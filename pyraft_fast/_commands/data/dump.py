@@ -1,27 +1,38 @@
 """DUMP and RESTORE, in Redis' own format (`_rdb`), so that its tools can move keys both ways.
 
-RESTORE puts the payload in the log, and every node decodes it to the same value.
+RESTORE puts the payload in the log, and every node decodes it to the same value. A handler's
+record keeps its types between two of our clusters (`records`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from io import BytesIO
 from typing import Any, Final
 
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.keys import type_name
+from pyraft_fast._commands.data.records import (
+    RECORD,
+    Record,
+    collection_kind,
+    dump_record,
+    record_of,
+    restore_record,
+    stored_value,
+)
 from pyraft_fast._commands.data.strings import shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
-from pyraft_fast._commands.state import codes
+from pyraft_fast._commands.state import codes, rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.state.stream_codes import freeze_head
 from pyraft_fast._commands.types import SortedSet, Stream, TreeNode
 from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.hashes import ExpiringFields
-from pyraft_fast._rdb.payload import dump_value, seal, sealed_pieces
+from pyraft_fast._rdb.payload import dump_value, seal, sealed_pieces, split_typed
 from pyraft_fast._rdb.values import (
     HASH,
     LIST,
@@ -95,12 +106,16 @@ def frozen(value: Value) -> tuple[int, Any]:
 
 
 def rdb_entries(
-    items: Iterable[Any], shift_ms: int, has_key: Callable[[int, str], bool] = lambda *_: False
+    items: Iterable[Any],
+    shift_ms: int,
+    has_key: Callable[[int, str], bool] = lambda *_: False,
+    keeps_records: bool = False,
 ) -> Iterator[Entry]:
     """Convert a snapshot's keys and function libraries to RDB entries with wall-clock times.
 
     A key that Redis cannot hold has its `trouble` set. Other state, such as users, is skipped.
     A handler's key 7 becomes "7", unless `has_key(database, "7")` says that this name is taken.
+    With `keeps_records`, a value that Redis' format would change has the kind RECORD.
     """
     database: int | str = 0
     for key, code, plain, deadline in items:
@@ -118,6 +133,9 @@ def rdb_entries(
                     raise CommandError(
                         f"its name is of type {type(key).__name__}, and another key has it as text"
                     )
+                if keeps_records and (record := record_of(code, plain, shift_ms)):
+                    yield Key(database, str(key), deadline, (RECORD, record), "")
+                    continue
                 if isinstance(plain, (list, dict)) and not plain:
                     raise CommandError("it is empty, and Redis has no empty collections")
                 yield Key(database, str(key), deadline, value_of(code, plain, shift_ms), "")
@@ -151,11 +169,24 @@ def do_dump(context: Context, words: Words) -> bytes | Future | None:
     if type(value) is SortedSet:
         return dump_value((SORTED_SET, value.flat(0, len(value))))
     try:
-        if isinstance(value, TreeNode):
-            raise CommandError("Redis has no trees")
-        return dump_value(value_of(*codes.freeze(value), store.shift_ms), store.shift_ms)
+        return _dump(store, value)
     except CommandError as error:
         raise CommandError(f"this {type_name(value)} cannot be dumped: {error}") from None
+
+
+def _dump(store: Store, value: object) -> bytes:
+    keeps_records = store.level >= rules.TYPED_RECORDS
+    if isinstance(value, TreeNode) and not keeps_records:
+        raise CommandError("Redis has no trees")
+    code, plain = codes.freeze(value)
+    record = record_of(code, plain, store.shift_ms) if keeps_records else None
+    if record is None:
+        return dump_value(value_of(code, plain, store.shift_ms), store.shift_ms)
+    flat = None
+    if plain not in ([], {}):  # Redis has no empty collections
+        with suppress(CommandError):  # nor nested ones
+            flat = value_of(code, plain, store.shift_ms)
+    return dump_record(record, flat)
 
 
 def _dump_in_steps(store: Store, stream: Stream) -> Future:
@@ -175,6 +206,13 @@ def _dump_in_steps(store: Store, stream: Stream) -> Future:
     return answer
 
 
+def _level_for(words: Words) -> int:
+    with suppress(CommandError):  # the command will report it
+        if len(words) > 3 and split_typed(raw(str(words[3]))) is not None:
+            return rules.TYPED_RECORDS
+    return 0
+
+
 RESTORE_WORDS: Final = (
     "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
 )
@@ -185,6 +223,7 @@ RESTORE_WORDS: Final = (
     "3.0.0",
     "As RESTORE; nodes of a cluster send it.",
     level=2,
+    level_for=_level_for,
     acl="keyspace write dangerous",
     key_flags="OW update",
     complexity=LINEAR,
@@ -196,6 +235,7 @@ RESTORE_WORDS: Final = (
     "2.6.0",
     "Sets a key from a payload of DUMP.",
     level=2,
+    level_for=_level_for,
     acl="keyspace write dangerous",
     key_flags="OW update",
     complexity=LINEAR,
@@ -213,15 +253,36 @@ def do_restore(context: Context, words: Words) -> Status:
         raise CommandError("Invalid TTL value, must be >= 0")
     payload = raw(str(words[3]))
     try:
-        code, plain = frozen(store.behaviour.value_in(payload, store.shift_ms))
+        value = _restored(store, key, payload)
     except BadPayload:
         raise CommandError("Bad data format") from None
     deadline = -ttl_ms if "ABSTTL" in options else store.now_ms + ttl_ms
     if ttl_ms and store.is_due(deadline):
         store.delete(key)
         return Status("OK")
-    store.put_whole(key, codes.thaw(code, plain), deadline if ttl_ms else None)
+    store.put_whole(key, value, deadline if ttl_ms else None)
     return Status("OK")
+
+
+def _restored(store: Store, key: str, payload: bytes) -> object:
+    """The value that a payload gives a key. Raises CommandError."""
+    record = restore_record(payload) if store.level >= rules.TYPED_RECORDS else None
+    if record is None:
+        return codes.thaw(*frozen(store.behaviour.value_in(payload, store.shift_ms)))
+    if record.continues:
+        return _continued(store.find_for_write(key), record)
+    return stored_value(record)
+
+
+def _continued(value: Any, piece: Record) -> object:
+    kind = collection_kind(piece.value)
+    if kind is None or kind != collection_kind(value):
+        raise CommandError("the payload continues a collection that this key does not hold")
+    if kind == LIST:
+        value.extend(piece.value)
+    else:
+        value.update(piece.value)
+    return value
 
 
 def _options(words: Words) -> set[str]:

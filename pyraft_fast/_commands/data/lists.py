@@ -16,6 +16,7 @@ from pyraft_fast._commands.noop import missing, nothing
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first, of_last, of_moved
 from pyraft_fast._commands.spec import LINEAR, Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._commands.types.long_lists import LONG_MIN
@@ -26,7 +27,9 @@ from pyraft_fast._commands.words import (
     integer,
     option,
     positive,
+    raw,
     syntax_error,
+    text,
 )
 from pyraft_fast._native._elements import places_of
 from pyraft_fast._native._keyspace import PackedList
@@ -287,10 +290,25 @@ def do_lset(context: Context, words: Words) -> bool:
     return True
 
 
-def _places(value: Any, wanted: Any, most: int, scan_max: int, backwards: bool) -> list[int]:
+def _places(
+    store: Store, value: Any, wanted: Any, most: int, scan_max: int, backwards: bool
+) -> list[int]:
+    """Find an element. A client cannot tell a str from its bytes, so either matches."""
+    as_bytes = _bytes_of(wanted) if store.level >= rules.MATCHED_BYTES else None
+    if as_bytes is not None and type(wanted) is bytes:
+        wanted = text(as_bytes)
     if type(value) is LongList:
-        return value.places(wanted, most, scan_max, backwards)
-    return places_of(value, wanted, most, scan_max, backwards)
+        return value.places(wanted, most, scan_max, backwards, as_bytes)
+    return places_of(value, wanted, most, scan_max, backwards, as_bytes)
+
+
+def _bytes_of(element: Any) -> bytes | None:
+    if isinstance(element, bytes):
+        return element
+    try:
+        return raw(str(element)) if isinstance(element, (str, RawText)) else None
+    except UnicodeEncodeError:
+        return None
 
 
 @COMMANDS.write(
@@ -313,7 +331,7 @@ def do_lrem(context: Context, words: Words) -> int:
     if value is None:
         return 0
     size = len(value)
-    places = _places(value, element, abs(count) or size, size, count < 0)
+    places = _places(store, value, element, abs(count) or size, size, count < 0)
     if sum(min(place, size - place) for place in places) <= _MOVED_MAX * size:
         for place in sorted(places, reverse=True):
             del value[place]
@@ -385,7 +403,7 @@ def do_linsert(context: Context, words: Words) -> int:
     value = _list(context.store.find_for_write(words[1]))
     if value is None:
         return 0
-    for place in _places(value, words[3], 1, len(value), False):
+    for place in _places(context.store, value, words[3], 1, len(value), False):
         value.insert(place + (where == "AFTER"), words[4])
         return len(value)
     return -1
@@ -460,7 +478,7 @@ def do_lpos(context: Context, words: Words) -> int | list[int] | None:
     size, skipped = len(value), abs(rank) - 1
     sought = skipped + (count or size) if count is not None else skipped + 1
     sought = context.store.behaviour.matches_max(context.store, sought, size)
-    places = _places(value, words[2], sought, most or size, rank < 0)[skipped:]
+    places = _places(context.store, value, words[2], sought, most or size, rank < 0)[skipped:]
     if count is None:
         return places[0] if places else None
     return places

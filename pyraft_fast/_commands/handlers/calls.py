@@ -12,13 +12,16 @@ from typing import Any, Final
 from pyraft_fast._commands.handlers.arguments import word_of
 from pyraft_fast._commands.handlers.caller import HandlerCaller
 from pyraft_fast._commands.handlers.held import HeldContainer
+from pyraft_fast._commands.handlers.replies import (
+    NO_RECORDS,
+    is_scalar,
+    plain_reply,
+    record_depth_of,
+)
 from pyraft_fast._commands.lua.interface import ScriptRow, ScriptRun
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import text
-from pyraft_fast._limits import NESTING_MAX, REPLY_BYTES_MAX
-from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._native._resp import ReplyParser, encode
-from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.errors import CommandError
 
 _WRITER: Final = HandlerCaller(may_write=True)
 _READER: Final = HandlerCaller(may_write=False)
@@ -29,28 +32,6 @@ def words_of(values: tuple[Any, ...]) -> list[str]:
     if not values:
         raise CommandError("node.call needs the name of a command")
     return [word_of(value) for value in values]
-
-
-def plain_reply(reply: object, depth: int = 0) -> object:
-    """A built-in command's reply as plain data, which share nothing with what is stored."""
-    kind = type(reply)
-    if kind is int or kind is str or reply is None or kind is bool or kind is float:
-        return reply
-    if isinstance(reply, list):
-        if depth > NESTING_MAX:
-            raise CommandError(f"reply is nested deeper than {NESTING_MAX}")
-        return [plain_reply(part, depth + 1) for part in reply]
-    if kind is RawText:
-        return str(reply)
-    if isinstance(reply, bytes):
-        return text(reply)
-    if isinstance(reply, RaftException):
-        raise reply
-    parser = ReplyParser(text=True, items_max=REPLY_BYTES_MAX)
-    parser.feed(encode(reply, 2))
-    parsed = parser.take()[0]
-    # A status becomes a plain str, which can be stored.
-    return "".join(parsed) if isinstance(parsed, str) else plain_reply(parsed, depth)
 
 
 class HandlerRun(ScriptRun):
@@ -65,9 +46,12 @@ class HandlerRun(ScriptRun):
         """Run a command, and return its reply. Raises RaftException."""
         words = words_of(values)
         row = self._admit(words)
-        if row.may_convert:
-            return plain_reply(self._run_beside_handler(row, words))
-        return plain_reply(self._run(row, words))
+        reply = self._run_beside_handler(row, words) if row.may_convert else self._run(row, words)
+        if is_scalar(reply):
+            return reply
+        if self.level < rules.TYPED_RECORDS:
+            return plain_reply(reply, NO_RECORDS)
+        return plain_reply(reply, record_depth_of(row.name, words))
 
     def _run_beside_handler(self, row: ScriptRow, words: list[str]) -> object:
         """Run a write on lists or hashes, which the handler may have in its own variables."""

@@ -69,3 +69,5 @@ OWN_CODECS: Final = 9  # in a machine's values, only a leaf is stored as pydanti
 RANDOM_SEEDS: Final = 9  # random numbers depend on a seed that each leader renews
 SEPARATE_PARTS: Final = 9  # shared lists and dicts are copied, whatever their container's size
 SUSPECTED_HANDLERS: Final = 9  # a full check that differs twice suspends the key's handlers
+TYPED_RECORDS: Final = 9  # `node.call`, DUMP and RESTORE keep the types in a handler's records
+MATCHED_BYTES: Final = 9  # LREM, LINSERT and LPOS find an element that a handler stored as bytes

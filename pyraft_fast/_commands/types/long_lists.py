@@ -228,20 +228,27 @@ class LongList(RedisList):
         cut = len(items) - n.__index__() % len(items) if items else 0
         self._refill(items[cut:] + items[:cut])
 
-    def places(self, wanted: object, most: int, scan_max: int, backwards: bool) -> list[int]:
+    def places(
+        self,
+        wanted: object,
+        most: int,
+        scan_max: int,
+        backwards: bool,
+        as_bytes: bytes | None = None,
+    ) -> list[int]:
         """Like `_elements.places_of`. Blocks that cannot contain a wanted str are not unpacked."""
-        sought = None
+        sought = []
         if type(wanted) in (str, RawText):
             with suppress(CommandError):  # a str that cannot be packed may still be in a list
-                sought = packb(wanted)
+                sought = [packb(form) for form in (wanted, as_bytes) if form is not None]
         found: list[int] = []
         passed = 0
         for size, part in self._parts(backwards):
             if scan_max <= 0 or len(found) >= most:
                 break
-            if type(part) is not Packed or sought is None or packed_has(part, sought):
+            if type(part) is not Packed or not sought or packed_has(part, *sought):
                 items = list(_iter(self)) if part is None else opened(part)
-                places = places_of(items, wanted, most - len(found), scan_max, backwards)
+                places = places_of(items, wanted, most - len(found), scan_max, backwards, as_bytes)
                 start = len(self) - passed - size if backwards else passed
                 found += [start + place for place in places]
             scan_max -= size

@@ -52,7 +52,7 @@ def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
             elif top.startswith(NAMES):
                 _copy_rdb(first, path, target, show, warn)
             elif snapshot.MAGIC.encode() in top:
-                _copy_backup(path, target, show)
+                _copy_backup(path, target, show, warn)
             else:
                 what = "not an RDB file, an AOF or a backup" if top else "empty"
                 raise DamagedFile(f"{first} is {what}")
@@ -138,16 +138,28 @@ def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: War
     _send(_counted(scratch.entries(), scratch.store.databases.count_keys(), show), target)
 
 
-def _copy_backup(path: str, target: ImportTarget, show: Show) -> None:
+def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> None:
     """Import keys, scripts and functions. Only `restore` brings back users and machines."""
     meta = snapshot.verify_snapshot(path)
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
-    stores, scripts = [], []
+    stores: list[Any] = [0]
+    scripts, renamed = [], []
     for item in refuse_part(path, snapshot.read_items(path)):
         if item.code == codes.DATABASE:
             stores.append(item.key)
         elif item.code == codes.SCRIPT:
             scripts.append(item.value)
+        elif (
+            item.code not in codes.KEYLESS
+            and isinstance(stores[-1], int)
+            and not isinstance(item.key, str)
+        ):
+            renamed.append(item.key)
+    if renamed:
+        warn(
+            f"{len(renamed):,} keys are not text, and get new names: {renamed[0]!r:.60} becomes "
+            f"{str(renamed[0])!r:.60}. Only `restore` keeps such names"
+        )
     target.check_databases(store for store in stores if isinstance(store, int))
     for store in stores:
         # Sessions are of no use in another cluster.
@@ -159,7 +171,7 @@ def _copy_backup(path: str, target: ImportTarget, show: Show) -> None:
             client.command("SCRIPT", "LOAD", script)
     items = _counted(snapshot.read_items(path), meta.keys, show)
     all_keys = cache(partial(_read_keys, path))  # only a key that is no str needs them
-    _send(rdb_entries(items, shift_ms, lambda *key: key in all_keys()), target)
+    _send(rdb_entries(items, shift_ms, lambda *key: key in all_keys(), keeps_records=True), target)
 
 
 def _read_keys(path: str) -> set[tuple[object, object]]:

@@ -6,10 +6,14 @@ clients get their turn.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from operator import length_hint
 from typing import Any, Final
 
+from pyraft_fast._commands.data.records import RECORD, Record, collection_kind, dump_record
 from pyraft_fast._commands.data.stream_ids import shown_id
+from pyraft_fast._commands.state.unstorable import parts
+from pyraft_fast._commands.types import RedisList
 from pyraft_fast._limits import MIB
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value
@@ -20,12 +24,21 @@ ADDING: Final = {LIST: "RPUSH", SET: "SADD", HASH: "HSET", SORTED_SET: "ZADD"}
 COUNTING: Final = {LIST: "LLEN", SET: "SCARD", HASH: "HLEN", SORTED_SET: "ZCARD", STREAM: "XLEN"}
 PIECE_WORDS: Final = 5000
 PIECE_BYTES: Final = MIB
+STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires after this
 Command = list[Any]
+
+
+def counting_command(value: Value) -> str | None:
+    """The command that counts a collection's elements, or None if it cannot go in pieces."""
+    kind, plain = value
+    return COUNTING.get(collection_kind(plain.value) or "" if kind == RECORD else kind)
 
 
 def length_of(value: Value) -> int:
     """Count a collection's elements, as its command in COUNTING does."""
     kind, plain = value
+    if kind == RECORD:
+        return len(plain.value)
     if kind == STREAM:
         return sum(map(count_entries, plain[2:]))
     return len(plain) // 2 if kind == SORTED_SET else len(plain)
@@ -34,6 +47,8 @@ def length_of(value: Value) -> int:
 def words_in(value: Value) -> int:
     """Count the strings and numbers in a value: a measure of how long RESTORE takes."""
     kind, plain = value
+    if kind == RECORD:
+        return len(_leaves_of(plain.value))
     if kind == STREAM:
         return sum(map(len, plain)) + sum(len(group[-1]) for group in plain[1])
     return 1 if kind == STRING else len(plain) * (2 if kind == HASH else 1)
@@ -42,6 +57,9 @@ def words_in(value: Value) -> int:
 def pieces_of(key: str, value: Value) -> Iterator[list[Command]]:
     """Yield the commands that build `value` under a new key, one round trip at a time."""
     kind, plain = value
+    if kind == RECORD:
+        yield from _record_pieces(key, plain.value)
+        return
     if kind == STREAM:
         yield from _stream_pieces(key, plain)
         return
@@ -55,20 +73,39 @@ def pieces_of(key: str, value: Value) -> Iterator[list[Command]]:
 
 def lifetimes_of(key: str, value: Value) -> Iterator[list[Command]]:
     """Yield the commands that give the fields of a hash their deadlines, a batch at a time."""
-    ends_ms = value[1].ends_ms if isinstance(value[1], ExpiringFields) else {}
+    ends_ms = value[1].ends_ms if isinstance(value[1], (ExpiringFields, Record)) else {}
     return _grouped(["HPEXPIREAT", key, str(end), "FIELDS", "1", f] for f, end in ends_ms.items())
 
 
-def _grouped(rows: Iterable[Sequence[str]]) -> Iterator[list[Any]]:
+def _leaves_of(value: object) -> list[object]:
+    """The keys and scalars in a record, at all depths."""
+    leaves: list[object] = [*value] if isinstance(value, dict) else []
+    for _, part in parts(value):
+        leaves += _leaves_of(part)
+    return leaves or [value]
+
+
+def _record_pieces(key: str, value: Any) -> Iterator[list[Command]]:
+    make = RedisList if isinstance(value, RedisList) else type(value)
+    elements = value.items() if make is dict else value
+    for number, piece in enumerate(_grouped(elements, _leaves_of)):
+        payload = dump_record(Record(make(piece), {}, continues=number > 0))
+        yield [["RESTORE", key, STAGING_MS, payload, "REPLACE"]]
+
+
+def _grouped(
+    rows: Iterable[Any], words_of: Callable[[Any], Sequence[Any]] = tuple
+) -> Iterator[list[Any]]:
     piece: list[Any] = []
     words = nbytes = 0
     for row in rows:
-        size = sum(map(len, row))
-        if piece and (words + len(row) > PIECE_WORDS or nbytes + size > PIECE_BYTES):
+        row_words = words_of(row)
+        size = sum(map(length_hint, row_words))
+        if piece and (words + len(row_words) > PIECE_WORDS or nbytes + size > PIECE_BYTES):
             yield piece
             piece, words, nbytes = [], 0, 0
         piece.append(row)
-        words += len(row)
+        words += len(row_words)
         nbytes += size
     if piece:
         yield piece

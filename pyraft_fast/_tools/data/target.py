@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from itertools import count
 from typing import Any, Final
 
+from pyraft_fast._commands.data.records import RECORD, dump_record, restore_record
 from pyraft_fast._limits import COMMAND_BYTES_MAX, KIB, MIB
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._progress import size_of
@@ -22,7 +23,14 @@ from pyraft_fast._rdb.payload import (
 from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
 from pyraft_fast._refusals import is_missing_key, is_missing_library, is_stale_stream_id
-from pyraft_fast._tools.data.pieces import COUNTING, length_of, lifetimes_of, pieces_of, words_in
+from pyraft_fast._tools.data.pieces import (
+    STAGING_MS,
+    counting_command,
+    length_of,
+    lifetimes_of,
+    pieces_of,
+    words_in,
+)
 from pyraft_fast.client._batches import Batches
 from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
 
@@ -34,7 +42,6 @@ WHOLE_BYTES_MAX: Final = 4 * MIB  # larger collections are sent in pieces
 PAYLOAD_BYTES_MAX: Final = COMMAND_BYTES_MAX - 64 * KIB  # leaves room for the other arguments
 FUNCTIONS: Final = "(functions)"  # stands in for a key in the list of refusals
 STAGING_SUFFIX: Final = ":pyraft-fast-import"
-STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires after this
 BUILD_ATTEMPTS: Final = 3
 SCAN_COUNT: Final = 1000
 
@@ -96,9 +103,10 @@ class ImportTarget:
     def put(self, database: int, key: str, end_ms: int, value: Value) -> None:
         """Queue a key. `end_ms` is its deadline in epoch milliseconds, or 0 for none."""
         words = words_in(value)
-        if words <= BATCH_WORDS:
-            payload = dump_value(value)
-            if value[0] == STRING or len(payload) <= WHOLE_BYTES_MAX:
+        is_indivisible = counting_command(value) is None
+        if is_indivisible or words <= BATCH_WORDS:
+            payload = dump_record(value[1]) if value[0] == RECORD else dump_value(value)
+            if is_indivisible or len(payload) <= WHOLE_BYTES_MAX:
                 self._restore(database, key, end_ms, payload, words)
                 return
         self._put_in_pieces(database, key, end_ms, value)
@@ -112,7 +120,8 @@ class ImportTarget:
             self._restore(database, key, end_ms, payload, 1 if is_string else len(payload) // 2)
         else:
             try:
-                value = restore_value(payload)
+                record = restore_record(payload)
+                value = restore_value(payload) if record is None else (RECORD, record)
             except CommandError as error:
                 self.refuse(database, key, str(error))
             else:
@@ -120,7 +129,7 @@ class ImportTarget:
 
     def _restore(self, database: int, key: str, end_ms: int, payload: bytes, words: int) -> None:
         if len(payload) + len(key) > PAYLOAD_BYTES_MAX:
-            self.refuse(database, key, f"a string of {size_of(len(payload))} is too large")
+            self.refuse(database, key, f"a value of {size_of(len(payload))} is too large")
             return
         self.send(database, ["RESTORE", key, end_ms, payload, "REPLACE", "ABSTTL"])
         self._waiting_bytes += len(payload)
@@ -226,4 +235,4 @@ def _build(client: Batches, key: str, value: Value) -> bool:
                     raise reply
         if number == 0:
             client.command("PEXPIRE", key, STAGING_MS)
-    return bool(client.command(COUNTING[value[0]], key) == length_of(value))
+    return bool(client.command(counting_command(value), key) == length_of(value))
