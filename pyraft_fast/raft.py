@@ -63,6 +63,7 @@ from pyraft_fast.common import (
 from pyraft_fast.errors import ConfigError, printable
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.node import RaftNode
+from pyraft_fast.protocol.replies import with_booleans
 
 __all__ = [
     "CONF_LOG_FILE_MAX",
@@ -94,6 +95,7 @@ __all__ = [
     "threading",
     "time",
     "version",
+    "with_booleans",
     "write_handler",
 ]
 

@@ -101,6 +101,7 @@ include "_keyspace_views.pxi"
 include "_keyspace_raw.pxi"
 include "_keyspace_outcome.pxi"
 include "_keyspace_sharing.pxi"
+include "_keyspace_answers.pxi"
 include "_keyspace_writing.pxi"
 include "_keyspace_enums.pxi"
 include "_keyspace_full_check.pxi"
@@ -125,6 +126,7 @@ cdef class KeyTracker:
     cdef readonly SlotGuard guard
     cdef readonly object handler  # the name of the plain handler that is running, or None
     cdef readonly u64 handler_calls  # tells one long call from many short ones
+    cdef public object on_inner_true  # gets the name of a handler whose answer holds a True
     cdef object calls  # runs its `node.call`s, or None before the first
     cdef set dropped_expiries  # the keys whose deadlines its assignments have removed, or None
     # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
@@ -1118,6 +1120,7 @@ cdef class ReadHandler:
     cdef Keyspace data
     cdef object name
     cdef unsigned long long runs
+    cdef bint has_warned  # of its answer
 
     def __init__(self, run, KeyTracker tracker, Keyspace data, copier, name=None, /):
         self.name = name
@@ -1139,7 +1142,10 @@ cdef class ReadHandler:
             tracker.handler = self.name
             tracker.handler_calls += 1
         try:
-            return self.run(node, words)
+            answer = self.run(node, words)
+            if outer is None and self.name is not None and not self.has_warned:
+                self.has_warned = warn_of_inner_true(tracker, self.name, answer)
+            return answer
         finally:
             tracker.handler = outer
             if outer is None:

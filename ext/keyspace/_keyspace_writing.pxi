@@ -366,6 +366,7 @@ cdef class WriteHandler:
     cdef Outcome outcome
     cdef Keyspace data
     cdef Keyspace deadlines
+    cdef bint has_warned  # of its answer
 
     def __init__(self, run, store, checker, /):
         self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
@@ -400,6 +401,8 @@ cdef class WriteHandler:
         tracker.checks_values, tracker.handler = False, None
         if self.end(result, None) and isinstance(result, BaseException):
             self.checker.check_error(result)
+        if not self.has_warned:
+            self.has_warned = warn_of_inner_true(tracker, self.name, result)
         return result
 
     cdef inline int end(self, object result, object error) except -1:

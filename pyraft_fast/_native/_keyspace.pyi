@@ -59,6 +59,7 @@ class KeyTracker:
     is_behind: bool
     digests_bytes: bool
     has_plain_lists: bool
+    on_inner_true: Callable[[str], None] | None
 
     def seal(self, copier: Callable[[Any], Any], /) -> None: ...
     def share_guard(self, other: KeyTracker, /) -> None: ...

@@ -7,6 +7,7 @@ https://redis.io/docs/latest/develop/reference/protocol-spec/
 
 from __future__ import annotations
 
+from collections import deque
 from typing import Any, Final
 
 from pyraft_fast.protocol._answers import RawReply
@@ -74,6 +75,17 @@ class Boolean(int):
     """`#t` or `#f` in RESP3, 1 or 0 in RESP2. A plain True is sent as `+OK`."""
 
     __slots__ = ()
+
+
+def with_booleans(answer: Any) -> Any:
+    """A copy of an answer in which True and False, at any depth, are sent as a `Boolean`."""
+    if isinstance(answer, bool):
+        return Boolean(answer)
+    if isinstance(answer, dict):
+        return Map((with_booleans(key), with_booleans(value)) for key, value in answer.items())
+    if isinstance(answer, (list, tuple, deque)):
+        return [with_booleans(item) for item in answer]
+    return answer
 
 
 class Digits(str):

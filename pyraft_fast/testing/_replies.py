@@ -40,7 +40,7 @@ def warn_if_unsendable(command: object, answer: object) -> None:
     elif _has_true_field(answer):
         warnings.warn(
             f"{command} answers with True inside a dict, which a real client would get as 'OK'; "
-            "return 1 there, or json.dumps(...) of the dict",
+            "return raft.with_booleans(answer)",
             stacklevel=3,
         )
 

@@ -12,6 +12,7 @@ from pyraft_fast.errors import CommandError
 
 # Converting the ten characters 1e99999999 to an int would hold up every node for minutes.
 DECIMAL_DIGITS_MAX: Final = 1000
+BOOLEANS: Final = {"1": True, "true": True, "0": False, "false": False}
 
 
 def word_of(value: object) -> str:
@@ -49,7 +50,7 @@ def _decimal(word: str) -> Decimal:
 
 
 class Argument:
-    """A parameter of a handler. Its `kind` is str, bytes, int, float or Decimal."""
+    """A parameter of a handler. Its `kind` is str, bytes, bool, int, float or Decimal."""
 
     def __init__(self, name: str, kind: type) -> None:
         self.name = name
@@ -62,6 +63,10 @@ class Argument:
             return word
         if kind is bytes:
             return raw(word)
+        if kind is bool:
+            if word.lower() not in BOOLEANS:
+                raise CommandError(f"{self.name} must be 1, 0, true or false, not {word[:40]!r}")
+            return BOOLEANS[word.lower()]
         try:
             if kind is int:
                 return integer(word)
@@ -98,5 +103,8 @@ class TypedCall:
             if argument is None:
                 raise arity_error(str(words[0]).lower())
             word = words[at + 1]
-            values.append(argument.parse(word if type(word) is str else word_of(word)))
+            if type(word) is not str:  # it comes from `request`
+                is_boolean = type(word) is bool and argument.kind is bool
+                word = str(word) if is_boolean else word_of(word)
+            values.append(argument.parse(word))
         return self._function(*values)

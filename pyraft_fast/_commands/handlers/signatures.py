@@ -31,7 +31,7 @@ Key: TypeAlias = Annotated[str, KEY_MARK]
 Function: TypeAlias = Callable[..., Any]
 # To mypy, a list of functions with different signatures is no list of callables.
 Handlers: TypeAlias = Sequence[Any] | Mapping[str, Any]
-KINDS: Final = (str, bytes, int, float, Decimal)
+KINDS: Final = (str, bytes, bool, int, float, Decimal)
 POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 
 
@@ -39,7 +39,7 @@ def write_handler(function: HandlerT) -> HandlerT:
     """Make a command of a function that changes data. It runs on every node.
 
     Its first parameter is the node. The others are the command's arguments, each a `Key`, `str`,
-    `bytes`, `int`, `float` or `Decimal`. They may have defaults, and end with `*args`.
+    `bytes`, `bool`, `int`, `float` or `Decimal`. They may have defaults, and end with `*args`.
     """
     mark(function, kind=WRITE, is_typed=True)
     return function
@@ -205,8 +205,8 @@ class HandlerSignature:
             return str, True
         if hint not in KINDS:
             raise self._error(
-                f"{parameter.name} must be a raft.Key, str, bytes, int, float or Decimal; for "
-                "other types, write a machine"
+                f"{parameter.name} must be a raft.Key, str, bytes, bool, int, float or Decimal; "
+                "for other types, write a machine"
             )
         return hint, False
 

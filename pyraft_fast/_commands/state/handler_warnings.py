@@ -36,6 +36,10 @@ SHARED_PART: Final = (
     "has used {0}, in which a list or dict was also held elsewhere. It is a copy now, but a change "
     "in the last moments may have reached both places. Store copy.deepcopy(part) instead"
 )
+INNER_TRUE: Final = (
+    "answered with True inside a list or dict, which a Redis client gets as 'OK'. To send "
+    "booleans, return raft.with_booleans(answer)"
+)
 TUPLE_ARGUMENT: Final = (
     "was called with a tuple, which a write gets as a list. Pass a list, and write "
     "tuple(words[{0}]) in the handler if it needs one"

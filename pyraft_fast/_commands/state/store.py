@@ -57,6 +57,7 @@ from pyraft_fast._commands.state.field_expiry import FieldExpiry
 from pyraft_fast._commands.state.handler_warnings import (
     DECODED_VALUES,
     DURATION_AS_DEADLINE,
+    INNER_TRUE,
     HandlerWarnings,
 )
 from pyraft_fast._commands.state.interfaces import Key as Key
@@ -204,6 +205,7 @@ class Store:
             )
             self.changes, self.libraries = main.changes, main.libraries
             self.watches.counts = lambda: main.watches.counts()
+        self.tracker.on_inner_true = partial(self.databases.warnings.warn, warning=INNER_TRUE)
         self._heap: list[Due] = []  # by the log's clock
         self._dates: list[Due] = []  # by the wall clock
 

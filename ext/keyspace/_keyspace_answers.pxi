@@ -1,0 +1,36 @@
+# Notices a True inside a handler's answer, which clients get as OK. Included by _keyspace.pyx.
+#
+# This only leads to a warning, so it looks no further than the start of a long answer.
+
+from pyraft_fast.protocol.replies import CONTROLS
+
+cdef enum:
+    ANSWER_VALUES_MAX = 128
+
+
+cdef inline bint warn_of_inner_true(KeyTracker tracker, object handler, object answer) except -1:
+    """Returns whether it has warned."""
+    cdef Py_ssize_t values_left = ANSWER_VALUES_MAX
+    if is_fixed(<PyObject*> answer) or not has_true(<PyObject*> answer, &values_left):
+        return False
+    if type(answer) is dict and len(answer) == 1 and not CONTROLS.isdisjoint(answer):
+        return False  # such as {"quit": True}
+    if handler is not None and tracker.on_inner_true is not None:
+        tracker.on_inner_true(handler)
+    return True
+
+
+cdef bint has_true(PyObject* value, Py_ssize_t* values_left) noexcept:
+    cdef PyObject* item
+    cdef Py_ssize_t at = 0
+    values_left[0] -= 1
+    if PyDict_Check(<object> value):
+        while values_left[0] > 0 and PyDict_Next(<object> value, &at, NULL, &item):
+            if has_true(item, values_left):
+                return True
+    elif PyList_Check(<object> value) or PyTuple_Check(<object> value):
+        while values_left[0] > 0 and at < PySequence_Fast_GET_SIZE(<object> value):
+            if has_true(PySequence_Fast_GET_ITEM(<object> value, at), values_left):
+                return True
+            at += 1
+    return value == <PyObject*> True
