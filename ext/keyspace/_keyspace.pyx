@@ -919,7 +919,10 @@ cdef class Keyspace(GrowingDict):
             value = tracker.stored.put(self, key, value)
         found = PyDict_GetItemWithError(self, key)
         same = value if found == <PyObject*> value else _nothing
-        if tracker.checks_values and expiry == UNSTATED and (same is _nothing or is_fixed(found)):
+        if tracker.checks_values and expiry == UNSTATED and (
+            same is _nothing or is_fixed(found)
+            or (type(same) is bool and tracker.stored.checker.replaces_booleans())
+        ):
             self.drop_expiry(key)  # unless it is the same container, changed in place
         self.place(key, value)
         tracker.write(key, same)

@@ -33,4 +33,4 @@ cdef bint has_true(PyObject* value, Py_ssize_t* values_left) noexcept:
             if has_true(PySequence_Fast_GET_ITEM(<object> value, at), values_left):
                 return True
             at += 1
-    return value == <PyObject*> True
+    return <object> value is True

@@ -92,12 +92,11 @@ cdef object inside(object value):
 
 
 cdef inline bint is_fixed(PyObject* value) noexcept:
-    """Whether a value is an immutable scalar."""
+    """Whether a value is an immutable scalar. A bool does not count; old digests depend on that."""
     cdef PyTypeObject* kind = kind_of(value)
     return (
         kind == &PyUnicode_Type or kind == &PyLong_Type or kind == &PyFloat_Type
-        or kind == &PyBytes_Type or value == <PyObject*> None
-        or value == <PyObject*> True or value == <PyObject*> False or is_raw(value)
+        or kind == &PyBytes_Type or value == <PyObject*> None or is_raw(value)
     )
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from pyraft_fast._commands.handlers.databases import callers_database
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.rules import STORED_ENUMS
+from pyraft_fast._commands.state.rules import SEPARATE_PARTS, STORED_ENUMS
 from pyraft_fast._commands.versions import version
 from pyraft_fast.raft import Key, write_handler
 from pyraft_fast.testing._programs import BuiltIn
@@ -57,12 +57,16 @@ class State(str, enum.Enum):
 
 @callers_database
 def advance(node: Any, words: Any) -> None:
-    """A command of every version that changes a record which only a full check sees."""
+    """A command of every version that changes a record which a digest sees only in part."""
     if "records" not in node.data:
         node.data["records"] = {"open": {number: ["new"] for number in range(20)}}
     record = node.data["records"]["open"][node.store.now_ms % 20]
     state = State.SENT if record[0] == State.PAID else State.PAID
     record[0] = state if node.store.level >= STORED_ENUMS else state.value
+    if node.store.level >= SEPARATE_PARTS:
+        node.data["records"]["open"][node.random.randrange(20)] = record
+        node.call("restore", "saved", 0, node.call("dump", "records"), "replace")
+        node.data["saved"]["last"] = node.call("hget", "records", "open")[0]
 
 
 HANDLERS = (

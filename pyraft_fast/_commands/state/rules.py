@@ -71,3 +71,4 @@ SEPARATE_PARTS: Final = 9  # shared lists and dicts are copied, whatever their c
 SUSPECTED_HANDLERS: Final = 9  # a full check that differs twice suspends the key's handlers
 TYPED_RECORDS: Final = 9  # `node.call`, DUMP and RESTORE keep the types in a handler's records
 MATCHED_BYTES: Final = 9  # LREM, LINSERT and LPOS find an element that a handler stored as bytes
+REPLACED_BOOLEANS: Final = 9  # assigning True over True removes a deadline, like any assignment

@@ -63,6 +63,10 @@ class ValueChecker:
         """Whether the members of str and int enums are stored as their values."""
         return self._store.level >= rules.STORED_ENUMS
 
+    def replaces_booleans(self) -> bool:
+        """Whether assigning the bool that a key already has counts as a new value."""
+        return self._store.level >= rules.REPLACED_BOOLEANS
+
     def _is_storable(self, value: object) -> bool:
         return storable_with_enums(value) if self.takes_enums() else storable(value)
 

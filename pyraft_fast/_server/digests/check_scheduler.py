@@ -56,7 +56,7 @@ class CheckScheduler:
             self._propose([FULL_CHECK, store.number, _oldest_keys(store)])
 
     def _is_paused(self, now_ms: int) -> bool:
-        """Older levels suspend no handler after a check, so repairs would follow without a break."""
+        """Older levels suspend no handler after a check, so repairs would never end."""
         if self._store.level >= rules.SUSPECTED_HANDLERS:
             return False
         return self._store.databases.repairs.has_differed(FULL_CHECK, now_ms - AFTER_REPAIR_MS)

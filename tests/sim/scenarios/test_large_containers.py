@@ -25,8 +25,8 @@ class Rank(enum.IntEnum):
 
 @raft.callers_database
 def fill(node, words):
-    node.data["orders"] = {f"order:{number}": {"state": "new"} for number in range(500)}
-    node.data["flat"] = {f"order:{number}": "new" for number in range(500)}
+    node.data["orders"] = {f"order:{number}": {"state": "new"} for number in range(2500)}
+    node.data["flat"] = {f"order:{number}": "new" for number in range(5000)}
 
 
 @raft.callers_database
@@ -95,14 +95,14 @@ def test_a_difference_is_repaired_and_named(cluster, database):
     assert "suspended" not in info["last_repair"] and not info["commands_suspended"]
 
 
-def test_a_repeated_difference_stops_no_node_and_is_repaired_once_a_minute(cluster):
+def test_a_repeated_difference_stops_no_node_and_suspends_the_handler(cluster):
     odd = cluster.follower()
     cluster.client().call("put", 250, "minority", odd.nid)
     wait_for_repair(cluster)
-    began = cluster.now
     cluster.client().call("put", 250, "minority", odd.nid)
-    wait_for_repair(cluster, 2, seconds=70)
-    assert cluster.now - began > 50
+    wait_for_repair(cluster, 2)
+    assert cluster.leader().info["commands_suspended"] == ["put"]
+    assert "'put' was suspended" in cluster.leader().info["last_repair"]
     assert states(cluster) == {"{'state': False}"}
 
 
@@ -178,7 +178,7 @@ def test_a_container_beyond_the_limit_is_named_in_the_log(cluster, monkeypatch):
 
 
 def test_checks_keep_to_their_share_of_the_time(cluster, monkeypatch):
-    monkeypatch.setattr(check_scheduler, "VALUES_PER_SECOND", 250)
+    monkeypatch.setattr(check_scheduler, "VALUES_PER_SECOND", 1250)
     for _ in range(2):
         began = cluster.now
         cluster.client().call("put", 250, "enum")

@@ -85,7 +85,7 @@ def test_the_keys_are_those_that_are_annotated(parameters, keys):
         ("", "must be the node"),
         ("node, words", r"write \*words"),
         ("node, tags: list[str]", "write a machine"),
-        ("node, flag: bool", "write a machine"),
+        ("node, names: list", "write a machine"),
         ("node, price: Decimal", "must be imported"),
         ("node, *, count: int = 1", "by keyword"),
         ("node, count=1", "write count: int"),

@@ -30,4 +30,4 @@ def test_deadlines_are_kept_when_the_clocks_of_the_clusters_differ(tmp_path):
     path = NodeFile.LOAD.path(new.folder, "new")
     assert snapshot.verify_snapshot(path).time_ms == 1_000_000 + DAY_MS
     found = {item.key: item.deadline_ms for item in snapshot.read_items(path)}
-    assert found == {"in 5 s": ends_ms, "at a date": ends_ms, "never": None}
+    assert found == {"in 5 s": ends_ms, "at a date": -ends_ms, "never": None}

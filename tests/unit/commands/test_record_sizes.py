@@ -1,0 +1,104 @@
+"""What a handler stores does not depend on the size of its records, or on the number of keys."""
+
+import datetime
+import enum
+
+import pytest
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.value_check import writing
+from pyraft_fast._commands.types import LongList, RedisList
+from tests.unit.commands.fake_node import at_level, reloaded
+
+SIZES = [3, 8, 9, 64, 65, 1000, 2048]
+SHAPES = [list, tuple, RedisList, LongList, lambda parts: dict(enumerate(parts))]
+
+
+class State(str, enum.Enum):
+    PAID = "paid"
+
+
+@pytest.fixture
+def node():
+    return at_level(rules.SEPARATE_PARTS)
+
+
+def run(node, body):
+    writing(lambda node, words: body(node.data), node.store, "edit")(node, ["edit"])
+
+
+def fill(node, make, size):
+    node.data["key"] = make({"tags": []} for _ in range(size))
+    return size // 2
+
+
+def share(node, at):
+    run(node, lambda data: data["key"][at].update(data["key"][at + 1]))
+
+
+def is_shared(value, at):
+    return value[at]["tags"] is value[at + 1]["tags"]
+
+
+@pytest.mark.parametrize("size", SIZES)
+@pytest.mark.parametrize("make", SHAPES)
+def test_a_record_is_checked_in_full_at_once(node, make, size):
+    at = fill(node, make, size)
+    share(node, at)
+    assert not is_shared(node.data["key"], at)
+    run(node, lambda data: data["key"][at].update(tags=State.PAID))
+    assert type(node.data["key"][at]["tags"]) is str
+    with pytest.raises(TypeError, match="type date"):
+        run(node, lambda data: data["key"][at].update(tags=datetime.date.min))
+    assert reloaded(node).data == node.data
+
+
+@pytest.mark.parametrize("make", SHAPES)
+@pytest.mark.parametrize(
+    ("words", "database", "key"),
+    [
+        ("exists key", 0, "key"),
+        ("rename key new", 0, "new"),
+        ("move key 1", 1, "key"),
+        ("swapdb 0 1", 1, "key"),
+    ],
+)
+def test_the_full_check_separates_a_large_container(node, make, words, database, key, caplog):
+    at = fill(node, make, 2049)
+    share(node, at)
+    node.run(*words.split())
+    store = node.store.databases.enter(database)
+    store.databases.full_checks.run(store, list(store.tracker.stored.unchecked))
+    assert not is_shared(store.data[key], at)
+    assert "handler 'edit'" in caplog.text and "copy.deepcopy" in caplog.text
+
+
+@pytest.mark.parametrize("count", [4096, 4097])
+def test_a_loop_over_all_keys_shares_nothing(node, count):
+    def add_tags(data):
+        tags = []
+        for record in data.values():
+            record["tags"] = tags
+
+    node.data.update({number: {} for number in range(count)})
+    run(node, add_tags)
+    assert not is_shared(node.data, 7)
+
+
+def test_a_refused_value_does_not_end_the_check_of_other_keys(node):
+    def edit(data):
+        data[0]["tags"] = data[1]["tags"]
+        data[2]["tags"] = {"a set"}
+
+    node.data.update({number: {"tags": []} for number in range(3)})
+    with pytest.raises(TypeError):
+        run(node, edit)
+    assert not is_shared(node.data, 0)
+
+
+def test_an_older_log_replays_with_its_shared_parts():
+    node = at_level(rules.SEPARATE_PARTS - 1)
+    at = fill(node, list, 9)
+    share(node, at)
+    node.store.databases.full_checks.run(node.store, ["key"])
+    assert is_shared(node.data["key"], at)
