@@ -28,10 +28,12 @@ STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires 
 Command = list[Any]
 
 
-def counting_command(value: Value) -> str | None:
-    """The command that counts a collection's elements, or None if it cannot go in pieces."""
+def counting_command(value: Value) -> str:
+    """The command that counts a collection's elements, or "" if it cannot go in pieces."""
     kind, plain = value
-    return COUNTING.get(collection_kind(plain.value) or "" if kind == RECORD else kind)
+    if kind == RECORD:
+        kind = collection_kind(plain.value) or STRING
+    return COUNTING.get(kind, "")
 
 
 def length_of(value: Value) -> int:

@@ -103,7 +103,7 @@ class ImportTarget:
     def put(self, database: int, key: str, end_ms: int, value: Value) -> None:
         """Queue a key. `end_ms` is its deadline in epoch milliseconds, or 0 for none."""
         words = words_in(value)
-        is_indivisible = counting_command(value) is None
+        is_indivisible = not counting_command(value)
         if is_indivisible or words <= BATCH_WORDS:
             payload = dump_record(value[1]) if value[0] == RECORD else dump_value(value)
             if is_indivisible or len(payload) <= WHOLE_BYTES_MAX:

@@ -34,9 +34,12 @@ def test_the_node_logs_what_an_rdb_file_lacks(node, caplog) -> None:
     assert caplog.text.count("in database 0") == len(LEFT_OUT)
 
 
-def test_importing_a_backup_refuses_the_same_keys(node, tmp_path) -> None:
+def test_importing_a_backup_keeps_records_and_tells_of_renamed_keys(node, tmp_path) -> None:
     path, target = str(tmp_path / "today.backup"), MagicMock()
     node.engine.checkpoint(path).get(20)
-    copy_file(path, target, lambda *_: None, pytest.fail)
-    assert [call.args[1] for call in target.refuse.call_args_list] == [*map(str, LEFT_OUT)]
-    assert [call.args[1] for call in target.put.call_args_list] == [*map(str, EXPORTED)]
+    warnings = []
+    copy_file(path, target, lambda *_: None, warnings.append)
+    assert [call.args[1] for call in target.refuse.call_args_list] == ["7"]
+    kept = [str(key) for key in {**LEFT_OUT, **EXPORTED} if key != 7]
+    assert [call.args[1] for call in target.put.call_args_list] == kept
+    assert "2 keys are not text" in warnings[0]
