@@ -12,8 +12,9 @@ from typing import Any, BinaryIO, Final
 from pyraft_fast._commands.acl.users import STORE as USERS
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
-from pyraft_fast._commands.state import codes
+from pyraft_fast._commands.state import codes, repairs
 from pyraft_fast._commands.state.agreement import read_agreement
+from pyraft_fast._commands.state.script_limits import STOPPED
 from pyraft_fast._commands.words import raw
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._rdb import crc64
@@ -32,6 +33,8 @@ UNCHECKED: Final = bytes(CHECK_BYTES)  # written with `rdbchecksum no`
 CHECKED_VERSION: Final = b"REDIS0005"  # Redis 2.6 added the checksum
 AOF_BASE: Final = b"\xfa\x08aof-base\xc0\x01"  # the auxiliary field aof-base = 1
 HARMLESS_TAIL: Final = re.compile(rb"([0-9a-f]{40})?\s*")  # `redis-cli --rdb -` adds an end marker
+# These stores are of no use in another cluster.
+BOOKKEEPING: Final = (SESSIONS, ANSWERS, HASHES, repairs.RECORD, repairs.SUSPENDED, STOPPED)
 Show = Callable[[str, int, int], None]
 Warn = Callable[[str], None]
 
@@ -162,8 +165,7 @@ def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> Non
         )
     target.check_databases(store for store in stores if isinstance(store, int))
     for store in stores:
-        # Sessions are of no use in another cluster.
-        if isinstance(store, str) and store not in (SESSIONS, ANSWERS, HASHES):
+        if isinstance(store, str) and store not in BOOKKEEPING:
             what = "users" if store == USERS else "the state of machines"
             target.refuse(0, f"({store})", f"only `restore` brings back {what}")
     for client in target.each_group(0):
