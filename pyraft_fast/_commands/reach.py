@@ -9,6 +9,9 @@ machine therefore depends on the fields and helper methods that it mentions, and
 It leaves out comments, docstrings, layout, the order of definitions and the names of modules. A
 constant counts by its source text, so `FEE = int(environ["FEE"])` is the same on every node. Like
 anything else that this misses, a different value shows in the command's outcome.
+
+Logs and older releases have these numbers, so they must never change. From agreement level 9 on,
+handlers are compared by `sources` instead.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ import sys
 import zlib
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from copy import deepcopy
-from functools import cached_property, lru_cache
+from functools import lru_cache
 from importlib.util import resolve_name
 from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
@@ -57,25 +60,19 @@ def reach_of(function: Callable[..., object], machine: type | None = None) -> in
 
     `machine` is the class of a machine's command.
     """
-    reach = follow(function, machine)
-    return 0 if reach is None else sum(reach.checksums) % (2**32 - 1) + 1
-
-
-def follow(function: Callable[..., object], machine: type | None = None) -> Reach | None:
-    """Find all that a command reaches. Returns None if its source is unavailable."""
     function = bare(function)
     functions = unwrapped(function)
     if not functions or tree_of(functions[0]) is None:
         functions = _decorated(function)
     if not functions:
-        return None
+        return 0
     reach = Reach(package((machine or functions[0]).__module__), machine)
     for wrapped in functions:
         reach.add_definition(wrapped)
     owner = getattr(function, "__self__", None if isinstance(function, FunctionType) else function)
     reach.add_value(machine or type(owner))
     reach.finish()
-    return reach
+    return sum(reach.checksums) % (2**32 - 1) + 1
 
 
 def _decorated(function: Any) -> list[FunctionType | type]:
@@ -106,7 +103,6 @@ class Reach:
         self._home = home
         self._machine_bases = () if machine is None else machine.__mro__  # including plain mixins
         self.checksums: set[int] = set()
-        self.sources: list[tuple[ast.AST, Scope]] = []
         self._seen: set[Any] = set()
         self._waiting: list[tuple[str, ast.AST, Scope]] = []
         self._attributes: set[tuple[str, bool]] = set()  # (name, whether of a record)
@@ -119,24 +115,10 @@ class Reach:
             for name, tree, scope in waiting:
                 text = f"{name} {serialized(Resolver(self, scope, tree).visit(deepcopy(tree)))}"
                 self.checksums.add(zlib.crc32(text.encode("utf-8", "surrogatepass")))
-                self.sources.append((tree, scope))
             members, self._members = self._members, []
             for member in members:
                 is_named = (member[0], member[2].is_record) in self._attributes
                 (self._waiting if is_named else self._members).append(member)
-
-    def lacks(self, function: FunctionType) -> bool:
-        """Whether a function belongs to the program, and was not reached."""
-        wanted = tree_of(function) if self.is_own(function.__module__) else None
-        return wanted is not None and wanted not in self._nodes
-
-    @cached_property
-    def _nodes(self) -> set[ast.AST]:
-        return {node for tree, _ in self.sources for node in ast.walk(tree)}
-
-    def lacks_methods(self) -> bool:
-        """Whether a class that was reached has methods that were not."""
-        return any(isinstance(tree, FUNCTIONS) for _, tree, _ in self._members)
 
     def add_attribute(self, name: str, may_be_machine: bool) -> None:
         """Reached code uses an attribute of this name."""

@@ -155,7 +155,7 @@ class HandlerSignature:
         self.least = 0
         self.syntax: list[str] = []
         self._key_positions: list[int] = []
-        self._meanings: list[str] = []
+        self.parameters: list[tuple[str, bool, object]] = []  # type, whether a key, default
         parameters = _parameters_of(function)
         if not parameters or parameters[0].kind not in POSITIONAL:
             raise self._error("its first parameter must be the node")
@@ -174,7 +174,7 @@ class HandlerSignature:
             raise self._error(f"{name} would be a str; write {name}: {type(default).__name__}")
         if is_key:
             self._key_positions.append(position)
-        self._meanings.append(f"{kind.__name__} {is_key} {default if has_value else None!r}")
+        self.parameters.append((kind.__name__, is_key, default if has_value else None))
         if parameter.kind is Parameter.VAR_POSITIONAL:
             self.more = Argument(name, kind)
             self.syntax.append(f"[{name} ...]")
@@ -228,7 +228,8 @@ class HandlerSignature:
 
     def checksum(self) -> int:
         """Changes with any type or default."""
-        return zlib.crc32(ascii(self._meanings).encode())
+        texts = [f"{kind} {is_key} {default!r}" for kind, is_key, default in self.parameters]
+        return zlib.crc32(ascii(texts).encode())
 
     def _error(self, problem: str) -> TypeError:
         return TypeError(f"handler {self._function.__name__}: {problem}")

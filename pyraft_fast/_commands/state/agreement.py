@@ -42,15 +42,17 @@ AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
 KeyLayout: TypeAlias = tuple[int, ...]  # see `_commands.handlers.key_layouts`
+LAYOUT_LENGTH: Final = 5  # unless it is empty
 
 
 class Meaning(NamedTuple):
     """Identifies one version of a command.
 
     If `stated` is true, the program declared the version and we trust it. Otherwise the version is
-    1, and handlers are compared by their fingerprints, which are 0 if unknown: by `reach` if both
-    have one (`_commands.reach`), or else by `code`. Agreements below level 4 have no `reach`.
-    Those below level 8 have no `layout`, which never tells two versions apart.
+    1, and handlers are compared by the newest fingerprint that both have; 0 means unknown.
+    Agreements have `source` from level 9 on (`_commands.sources`), `reach` from level 4 on
+    (`_commands.reach`), and always `code`. Those below level 8 have no `layout`, which never tells
+    two versions apart.
     """
 
     version: int
@@ -58,6 +60,15 @@ class Meaning(NamedTuple):
     stated: bool
     reach: int = 0
     layout: KeyLayout = ()
+    source: int = 0
+
+    def without_source(self) -> Meaning:
+        """This version as levels below 9 see it. They count only the code that it names."""
+        return self._replace(source=0)
+
+    def known_fields(self) -> list[Any]:
+        """Its fields, in the form of release 0.8 unless it has a `source`."""
+        return [*self] if self.source else [*self[:-1]]
 
     def is_same(self, other: Meaning) -> bool:
         """Whether both versions have the same effect on the data."""
@@ -67,6 +78,8 @@ class Meaning(NamedTuple):
 
     def has_code_of(self, other: Meaning) -> bool:
         """Whether the fingerprints are the same, or unknown."""
+        if self.source and other.source:
+            return self.source == other.source
         if self.reach and other.reach:
             return self.reach == other.reach
         return self.code == other.code or not self.code * other.code
@@ -105,13 +118,18 @@ def read_value(value: list[Any]) -> Meaning | Lacking:
     if value and isinstance(value[0], str):
         return tuple(map(str, value))
     version, code, stated, reach, *layout = value if len(value) > 3 else [*value, 0]
-    return Meaning(int(version), int(code), bool(stated), int(reach), tuple(map(int, layout)))
+    source = layout.pop() if len(layout) in (1, LAYOUT_LENGTH + 1) else 0
+    return Meaning(
+        int(version), int(code), bool(stated), int(reach), tuple(map(int, layout)), int(source)
+    )
 
 
 def plain_value(meaning: Meaning | Lacking) -> list[int | str]:
     """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
     if not isinstance(meaning, Meaning):
         return [*meaning]
+    if meaning.source:
+        return [*meaning[:4], *meaning.layout, meaning.source]
     if meaning.reach or meaning.layout:
         return [*meaning[:4], *meaning.layout]
     return [*meaning[:3]]

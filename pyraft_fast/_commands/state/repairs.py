@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import Meaning
 from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.script_limits import clear_stops, stopped_scripts
 from pyraft_fast._commands.words import Words
@@ -123,15 +124,26 @@ class Repairs:
         main = self._databases.enter(0)
         main.agree(main.agreement)
 
-    def _code_of(self, name: str) -> str:
+    def _code_of(self, name: str, with_source: bool = True) -> str:
         """The agreed version of a handler, in whichever worker. A script is named by its code."""
         agreed = self._databases.enter(0).agreement.commands
-        return str([[*agreed[key]] for key in sorted(agreed) if f":{key}".endswith(f":{name}")])
+        versions = []
+        for key, meaning in sorted(agreed.items()):
+            if not f":{key}".endswith(f":{name}"):
+                continue
+            if isinstance(meaning, Meaning):
+                versions.append(
+                    (meaning if with_source else meaning.without_source()).known_fields()
+                )
+            else:
+                versions.append([*meaning])
+        return str(versions)
 
     def refusal(self, name: str) -> CommandError | None:
         """The error for a handler or script that is suspended."""
         code = self._get(SUSPENDED, name)
-        if code is None or code != self._code_of(name):
+        # A suspension from level 8 outlasts the rise that gives its handler a `source`.
+        if code is None or code not in (self._code_of(name), self._code_of(name, False)):
             return None
         return CommandError(
             f"'{name}' is suspended, because it had different results on different nodes; it runs "

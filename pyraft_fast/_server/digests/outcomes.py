@@ -5,9 +5,9 @@ An example: a node acknowledges `PAY a` at entry 50 and is killed. It starts aga
 answers anybody, and stalls (`upgrades.apply_stall`): it fetches the data from another node, or
 asks its operator if no node has them. A single node exits.
 
-A single node only warns if a plain handler may be the cause. Programs written for pyraft call
-`time.time()` in handlers, and must keep starting. Under `pyraft-fast dev` it exits all the same,
-since an edit is the likely cause. There, edited handlers may replay the recorded entries.
+A single node only warns if an unchanged plain handler may be the cause. Programs written for pyraft
+call `time.time()` in handlers, and must keep starting. Under `pyraft-fast dev` it exits all the
+same, since an edit is the likely cause. There, edited handlers may replay the recorded entries.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from pyraft_fast._development import is_under_dev
 from pyraft_fast._native._keyspace import Outcome
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._server.upgrades.programs import CURE as EDIT_CURE
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast._storage.disk import Disk
@@ -152,20 +153,23 @@ class OutcomeLog:
         stores = self._host.store.databases.selectable()
         return any(any(store.tracker.stored.unchecked.values()) for store in stores)
 
-    def _stall_after(self, index: int, text: str) -> None:
-        error = CannotApply(text, index, is_begun=True, is_applied=True, cure=CURE)
+    def _stall_after(self, index: int, text: str, cure: str = CURE) -> None:
+        error = CannotApply(text, index, is_begun=True, is_applied=True, cure=cure)
         self._stall.after_entry = partial(_raise, error)
 
     def _is_excused(self, index: int, is_machine: bool) -> bool:
         """Warn of a different outcome that replaces the recorded one, or else stall."""
-        names = sorted(set(self._outcome.log[::2]))[:NAMES_SHOWN]
-        what = " or ".join(map(repr, names)) or "a built-in command"
+        names = sorted(set(self._outcome.log[::2]))
+        what = " or ".join(map(repr, names[:NAMES_SHOWN])) or "a built-in command"
         text = f"in entry {index} of the log, {what} has another outcome than when it first ran"
         versions = self._versions
         is_plain = self._outcome.has_handlers and not is_machine
-        only_warns = is_plain and not (versions.has_others or is_under_dev())
+        is_edited = any(
+            f":{key}".endswith(f":{name}") for key in versions.on_trial for name in names
+        )
+        only_warns = is_plain and not (is_edited or versions.has_others or is_under_dev())
         if not (versions.may_accept or only_warns):
-            self._stall_after(index, text)
+            self._stall_after(index, text, EDIT_CURE if is_edited else CURE)
             return False
         if what not in self._warned:
             self._warned.add(what)

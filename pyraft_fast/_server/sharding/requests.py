@@ -14,7 +14,7 @@ from pyraft_fast._server.sharding.chunks import Chunk
 from pyraft_fast._server.sharding.codec import encode, invoke
 from pyraft_fast._server.sharding.entries import PUBLISH
 from pyraft_fast._server.sharding.gossip import Gossip
-from pyraft_fast._server.sharding.handler_checks import UsableHandlers, usable_handlers
+from pyraft_fast._server.sharding.handler_checks import usable_handlers
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.moves import can_import
 from pyraft_fast._server.sharding.replica import Replica
@@ -94,8 +94,9 @@ class GroupRequest:
     async def do_level(self) -> int:
         return self._router.store.level
 
-    async def do_handlers(self) -> UsableHandlers:
-        return usable_handlers(self._replica)
+    async def do_handlers(self) -> dict[str, list[object] | None]:
+        handlers = usable_handlers(self._replica).items()
+        return {name: meaning.known_fields() if meaning else None for name, meaning in handlers}
 
     async def do_import(self, attempt: Attempt) -> None:
         await self._replica.log("import", attempt)

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Annotated, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from msgspec import Meta, Struct
 
 from pyraft_fast._commands.state.agreement import Agreement, KeyLayout, Lacking, Meaning
-from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
+from pyraft_fast._commands.state.rules import COUNTED_SOURCES, GROUPED_HANDLERS
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._serialization import convert
@@ -68,6 +68,7 @@ class _Body(Struct, array_like=True):
     reaches: tuple[int, ...]
     unheard: tuple[str, ...] = ()
     layouts: tuple[tuple[int, int, int, int, int] | None, ...] = ()
+    sources: tuple[int, ...] = ()
 
 
 def encode(program: Program) -> bytes:
@@ -83,11 +84,11 @@ def encode(program: Program) -> bytes:
     fields: list[object] = [program.level, program.shift_ms, offers, *program.memory]
     fields += [machines, reaches]
     layouts = [[*meaning.layout] or None for offer in program.offers.values() for meaning in offer]
-    if program.unheard or any(layouts):
-        fields.append([*program.unheard])
-    if any(layouts):
-        fields.append(layouts)
-    return packb([PROGRAM_NOTE, NOTE_VERSION, *fields])
+    sources = [meaning.source for offer in program.offers.values() for meaning in offer]
+    optional: list[list[Any]] = [[*program.unheard], layouts, sources]
+    while optional and not any(optional[-1]):
+        optional.pop()
+    return packb([PROGRAM_NOTE, NOTE_VERSION, *fields, *optional])
 
 
 def decode(note: bytes) -> Program | None:
@@ -96,10 +97,13 @@ def decode(note: bytes) -> Program | None:
     if not isinstance(fields, list) or fields[:2] != [PROGRAM_NOTE, NOTE_VERSION]:
         return None
     body = convert(fields[2:], _Body, "a note about a program")
-    reaches = iter(body.reaches)
+    reaches, sources = iter(body.reaches), iter(body.sources)
     layouts = (layout or () for layout in body.layouts)
     offers = {
-        name: tuple(Meaning(*fields, next(reaches, 0), next(layouts, ())) for fields in offer)
+        name: tuple(
+            Meaning(*fields, next(reaches, 0), next(layouts, ()), next(sources, 0))
+            for fields in offer
+        )
         for name, offer in body.offers.items()
     }
     machines = {
@@ -108,6 +112,11 @@ def decode(note: bytes) -> Program | None:
     }
     memory = MemoryStatus(body.is_full, body.permille)
     return Program(body.level, offers, body.shift_ms, memory, machines, body.unheard)
+
+
+def without_sources(offers: Offers) -> dict[str, tuple[Meaning, ...]]:
+    """The offers as release 0.8 would make them."""
+    return {name: tuple(map(Meaning.without_source, offer)) for name, offer in offers.items()}
 
 
 def can(offer: tuple[Meaning, ...], wanted: Meaning) -> bool:
@@ -148,6 +157,8 @@ def next_agreement(
         return {key: commands[key] for key in commands if key.rpartition(".")[0] not in machines}
 
     offers = {nid: handlers(program.offers) for nid, program in programs.items()}
+    if level < COUNTED_SOURCES:
+        offers = {nid: without_sources(offered) for nid, offered in offers.items()}
     commands = agree(handlers(current.commands), offers, silent, me)
     for name, meaning in commands.items():
         if isinstance(meaning, Meaning):
@@ -167,6 +178,21 @@ def _next_layout(name: str, meaning: Meaning, programs: Mapping[str, Offers]) ->
     if len(layouts) > 1 and meaning.layout:
         return meaning.layout
     return max(layouts, default=meaning.layout)
+
+
+def _is_settled(meaning: Meaning, best: Meaning, offers: Mapping[str, tuple[Meaning, ...]]) -> bool:
+    """Whether the agreed version is the best one, and all its fingerprints are up to date."""
+    if not best.is_same(meaning) or (best.reach and not meaning.reach):
+        return False
+    if not best.source or meaning.stated:
+        return True
+    # Replays fall back on `reach`, which a new Python can change.
+    is_reach_current = any(can(offer, meaning.without_source()) for offer in offers.values())
+    return bool(meaning.source) and is_reach_current
+
+
+def _is_from_level_8(meaning: Meaning) -> bool:
+    return bool(meaning.reach) and not (meaning.source or meaning.stated)
 
 
 def agree(
@@ -190,8 +216,9 @@ def agree(
             can(offer, meaning) for offer in offers.values()
         )
         if isinstance(meaning, Meaning) and isinstance(best, Meaning) and is_kept:
-            is_settled = best.is_same(meaning) and bool(meaning.reach) >= bool(best.reach)
-            found[name] = meaning if silent or is_settled else best
+            found[name] = meaning if silent or _is_settled(meaning, best, offers) else best
+        elif isinstance(meaning, Meaning) and is_kept and _is_from_level_8(meaning):
+            found[name] = meaning  # the rise of the level must not end a command that works
         elif isinstance(best, Meaning) and silent:
             if meaning is not None:
                 found[name] = silent

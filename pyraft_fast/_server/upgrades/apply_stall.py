@@ -9,6 +9,9 @@ acknowledged data. So the node stands still at entry 49:
    all were killed and restarted with another program, an operator decides (`repair.reload`).
 3. A single node exits, and says which handler is missing and what to do.
 
+A handler may count as changed only because of source that it does not name. That edit may be
+unrelated, so if no node has the data, the new code runs the log for as long as the outcomes match.
+
 Steps 2 and 3 also apply if an entry has another outcome in a replay (`digests.outcomes`), and
 step 2 if a repair replaces this node's data (`repair`).
 """
@@ -30,6 +33,7 @@ from pyraft_fast._server.upgrades.versions import Versions
 
 POLL_SECONDS: Final = 0.05  # between checks for the handler
 OTHERS_SECONDS: Final = 0.5  # before other nodes are asked for a snapshot
+TRIAL_SECONDS: Final = 2.5  # for one of them to offer it, before new code is tried
 ALONE_SECONDS: Final = 5.0  # before a node without others gives up
 ACCEPT: Final = (
     "Or accept the new results in place of the acknowledged ones: start with --accept-changes"
@@ -110,6 +114,11 @@ class ApplyStall:
             return False
         return error.name in self._versions.mine.offers and not self.may_have_run(error.index)
 
+    def _is_trial_due(self, error: CannotApply, waited_seconds: float) -> bool:
+        if error.is_begun or self.is_fetching or not self._versions.may_be_unchanged(error.name):
+            return False
+        return waited_seconds > TRIAL_SECONDS or not self._versions.has_others
+
     def _check(self) -> None:
         error = self.error
         if error is None:
@@ -122,7 +131,9 @@ class ApplyStall:
             self._on_known()
             return
         waited = self._loop.time() - self._since
-        if not self._versions.has_others:
+        if self._is_trial_due(error, waited):
+            self._versions.begin_trial()
+        elif not self._versions.has_others:
             if self.may_take_new_code(error):
                 self._versions.is_lenient = True
                 self._versions.find_foreign()

@@ -6,17 +6,24 @@ A handler that is replaced at run time is kept, because the log may still need i
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import cache
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
-from pyraft_fast._commands.handlers.dynamic_code import warn_of_dynamic_code
 from pyraft_fast._commands.handlers.key_layouts import layout_of
+from pyraft_fast._commands.handlers.signatures import HandlerSignature
 from pyraft_fast._commands.reach import reach_of
+from pyraft_fast._commands.sources.handlers import NamesOf, source_of
+from pyraft_fast._commands.sources.names import Names
 from pyraft_fast._commands.spec import WRITE, CommandSpec, declared, spec_for
 from pyraft_fast._commands.state.agreement import Meaning, key_of
+from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import RaftException
 
+logger = get_logger(__name__)
+
 REPLACED_MAX: Final = 4  # handlers of one command that are kept
+GUESSES_SHOWN: Final = 3
 CURE: Final = (
     "Start the program that wrote the entry and stop it cleanly (Ctrl-C or SIGTERM), so that its "
     "commands need not run again. Or keep the earlier code next to the new, with @version for a "
@@ -70,10 +77,33 @@ def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
     return Meaning(version, code, is_stated, reach)
 
 
-def _with_layout(meaning: Meaning, spec: CommandSpec, function: Function) -> Meaning:
+def _offer_of(
+    spec: CommandSpec, function: Function, version: int, is_stated: bool, names_of: NamesOf
+) -> Meaning:
+    meaning = meaning_of(function, version, is_stated)
+    if not (spec.machine or is_stated):
+        source = source_of(declared(function).adapts or function, _declarations(function), names_of)
+        meaning = meaning._replace(source=source.checksum)
+        if source.guesses:
+            logger.warning(
+                "handler %r gets code or values in a way that cannot be followed, so its code "
+                "includes %s. It is refused while any of that differs between the nodes. To say "
+                "yourself when it changes, give it @raft.version(1)",
+                spec.name,
+                ", and ".join(source.guesses[:GUESSES_SHOWN]),
+            )
     if function is not spec.function:
         spec = spec_for(spec.name, function, WRITE, spec.least, spec.most)
     return meaning._replace(layout=layout_of(spec))
+
+
+def _declarations(function: Function) -> list[object]:
+    """What our decorators say about a handler, since they do not count as its source."""
+    spec = declared(function)
+    found: list[object] = [bool(spec.in_callers_database)]
+    if spec.adapts is not None:
+        found += HandlerSignature(spec.adapts).parameters
+    return found
 
 
 class Functions:
@@ -89,30 +119,28 @@ class Functions:
         A removed handler is no longer offered, but can still run log entries.
         """
         offers: dict[str, tuple[Meaning, ...]] = {}
+        names_of = cache(Names)
         for offset, worker in list(self._worker_map.items()):
             for spec in worker.table.own_specs():
                 if spec.logged:
                     key = key_of(offset, spec.name)
-                    offers[key] = self._take(key, spec)
+                    offers[key] = self._take(key, spec, names_of)
         return offers
 
-    def _take(self, key: str, spec: CommandSpec) -> tuple[Meaning, ...]:
+    def _take(self, key: str, spec: CommandSpec, names_of: NamesOf) -> tuple[Meaning, ...]:
         function = spec.function
         known = self._known.setdefault(key, [])
         if known and known[0][1] is function:
             return tuple(meaning for meaning, _ in known)
         stated = declared(function).stated
         if stated is None:
-            now = [(meaning_of(function, 1, False), function)]
-            if not spec.machine:
-                warn_of_dynamic_code(spec.name, function)
+            now = [(_offer_of(spec, function, 1, False, names_of), function)]
         else:
             functions = {**stated.earlier, stated.number: function}
             now = [
-                (meaning_of(functions[number], number, True), functions[number])
+                (_offer_of(spec, functions[number], number, True, names_of), functions[number])
                 for number in sorted(functions, reverse=True)
             ]
-        now = [(_with_layout(meaning, spec, version), version) for meaning, version in now]
         before = [pair for pair in known if pair[0] not in dict(now)]
         known[:] = [*now, *before[:REPLACED_MAX]]
         return tuple(meaning for meaning, _ in known)

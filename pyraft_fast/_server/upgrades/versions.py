@@ -63,7 +63,14 @@ from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
-from pyraft_fast._server.upgrades.agreement import Program, can, decode, encode, next_agreement
+from pyraft_fast._server.upgrades.agreement import (
+    Program,
+    can,
+    decode,
+    encode,
+    next_agreement,
+    without_sources,
+)
 from pyraft_fast._server.upgrades.peers import UNREPORTED, PeerPrograms
 from pyraft_fast._server.upgrades.programs import Function, Functions, lacking
 from pyraft_fast._server.upgrades.rollout import PREFIX as OUTLINE_PREFIX
@@ -76,6 +83,7 @@ logger = get_logger(__name__)
 
 AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
 NAMES_SHOWN: Final = 10
+NOTE_SPARE_BYTES: Final = 4096  # for all in a node's note but its commands
 
 
 @dataclass(slots=True)
@@ -160,6 +168,7 @@ class Versions:
         self.is_lenient = False  # the same in a cluster, until this node has caught up
         self._is_comparing = False  # see `set_comparing`
         self.accepted: dict[str, Meaning] = {}  # commands that were accepted with changed code
+        self.on_trial: dict[str, Meaning] = {}  # see `begin_trial`
         self._leads = False
         self.databases = COUNT_FIRST  # how many this node's settings ask for
         self._is_young = False  # the cluster was founded after this node started
@@ -197,6 +206,23 @@ class Versions:
             self._is_comparing = is_comparing
             self.find_foreign()
 
+    def may_be_unchanged(self, key: str) -> bool:
+        """Whether a foreign handler differs only in source that it does not name."""
+        meaning = self.foreign.get(key)
+        if meaning is None or not meaning.source:
+            return False
+        return self._functions.find(key, meaning.without_source()) is not None
+
+    def begin_trial(self) -> None:
+        """Let such handlers run the log. The node stalls if an entry then has another outcome."""
+        for key in filter(self.may_be_unchanged, self.foreign):
+            self.on_trial[key] = self.foreign[key]
+            self._warn(
+                f"code that handler {key!r} may depend on has changed since the log was written, "
+                "and no other node has the data: its logged commands run with the new code"
+            )
+        self.find_foreign()
+
     def begin(self, cluster: int) -> None:
         """Consensus has opened the files of this cluster."""
         self.find_foreign()
@@ -215,6 +241,9 @@ class Versions:
             return
         self._is_stale = False
         offers = self._functions.scan()
+        if len(encode(Program(LEVEL, offers))) > DIGESTS_BYTES_MAX - NOTE_SPARE_BYTES:
+            offers = without_sources(offers)
+            self._warn("this program has so many handlers that only the code they name is compared")
         if offers != self.mine.offers:
             self.mine = Program(LEVEL, offers, machines=self._examine_machines())
             if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
@@ -230,6 +259,8 @@ class Versions:
 
     def agreed(self) -> None:
         """React to a new agreement."""
+        agreed = self._in_force()
+        self.on_trial = {key: old for key, old in self.on_trial.items() if agreed.get(key) == old}
         self.find_foreign()
         if self._leads:
             self.loop.call_soon(self._follow_up)
@@ -255,7 +286,8 @@ class Versions:
             if isinstance(meaning, Meaning) and self._find(key, meaning) is None:
                 self.foreign[key] = meaning
                 versions = [meaning.version for meaning in self.mine.offers.get(key, ())]
-                if meaning.version in versions and self._fits(key, meaning) and not is_under_dev():
+                may_run = is_under_dev() or self.may_be_unchanged(key)
+                if meaning.version in versions and self._fits(key, meaning) and not may_run:
                     self._warn(
                         f"handler {key!r} has changed since the log was written, but still has "
                         f"version {meaning.version}: its logged commands will not run with the new "
@@ -275,6 +307,8 @@ class Versions:
     def _find(self, key: str, meaning: Meaning) -> Function | None:
         """The function for the agreed version of a command, or None."""
         function = self._functions.find(key, meaning) if self._fits(key, meaning) else None
+        if function is None and self.on_trial.get(key) == meaning:
+            function = self._functions.find(key, meaning.without_source())
         if function is None and (self.may_accept or self._is_compared(key)):
             function = self._functions.newest(key)
             if function is not None:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Any
+
 import pytest
 
 from pyraft_fast import RaftNode
+from pyraft_fast._commands.state.repairs import SUSPENDED
 from pyraft_fast._development import SOURCES_VARIABLE
+from pyraft_fast._server.upgrades.versions import Versions
 from tests.sim.cluster import Cluster
 
 
@@ -42,3 +47,87 @@ def test_nodes_under_dev_may_all_be_killed_before_an_edit(monkeypatch: pytest.Mo
         cluster.run(2)
         cluster.kill(*cluster.nodes)
         assert visit_after_edit(cluster) == 11
+
+
+def charging(fee: int, note: str = "") -> Callable[..., Any]:
+    return lambda function: lambda node, words: function(node, 100 - fee)
+
+
+@charging(3)
+def deposit(node: RaftNode, cents: int) -> int:
+    return node.call("incrby", "cents", cents)
+
+
+@charging(5)
+def dearer_deposit(node: RaftNode, cents: int) -> int:
+    return node.call("incrby", "cents", cents)
+
+
+@charging(3, "an edit without any effect")
+def noted_deposit(node: RaftNode, cents: int) -> int:
+    return node.call("incrby", "cents", cents)
+
+
+def bank(function: Callable[..., Any]) -> Callable[[RaftNode], None]:
+    return lambda node: node.worker.handler.update(deposit=[function, "we", 0, 0])
+
+
+def test_a_node_with_an_edited_argument_loads_the_writes_that_it_has_missed() -> None:
+    with Cluster(prepare=bank(deposit)) as cluster:
+        edited, client = cluster.follower(), cluster.client(cluster.leader())
+        cluster.run(2)
+        cluster.stop(edited)
+        assert client.call("deposit") == 97
+        cluster.prepare = bank(dearer_deposit)
+        cluster.start(edited)
+        cluster.run(6)
+        assert "other code" in client.send("deposit").error
+        assert int(cluster.client(edited).call("get", "cents")) == 97
+        assert edited.host.store.databases.repairs.count == 0
+
+
+@pytest.mark.parametrize(("size", "restarted"), [(1, 1), (3, 3), (3, 2)])
+def test_killed_nodes_replay_their_log_after_an_unrelated_edit(size: int, restarted: int) -> None:
+    with Cluster(size, prepare=bank(deposit)) as cluster:
+        cluster.run(2)
+        cluster.client().call("deposit")
+        cluster.kill(*cluster.nodes)
+        cluster.prepare = bank(noted_deposit)
+        nodes = list(cluster.nodes)[:restarted]
+        for node in nodes:
+            cluster.start(node)
+        cluster.run(8)
+        assert {int(cluster.client(node).call("get", "cents")) for node in nodes} == {97}
+
+
+def test_a_single_node_does_not_let_an_edited_argument_change_acknowledged_results() -> None:
+    with Cluster(1, prepare=bank(deposit)) as cluster:
+        node = cluster.leader()
+        cluster.client().call("deposit")
+        cluster.kill(node)
+        cluster.prepare, node.may_fail = bank(dearer_deposit), True
+        cluster.start(node)
+        cluster.run_until(lambda: node.fatal and not node.is_up)
+        assert "Start the program that wrote the entry" in str(node.fatal)
+        cluster.prepare = bank(deposit)
+        cluster.start(node)
+        cluster.wait_ready()
+        assert cluster.client().call("deposit") == 2 * 97
+
+
+def test_a_suspension_outlasts_the_rise_that_counts_sources(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    lead = Versions.lead
+    monkeypatch.setattr(Versions, "lead", lambda self, leads, is_young: lead(self, leads, False))
+    with Cluster(1, prepare=bank(deposit)) as cluster:
+        node, client = cluster.leader(), cluster.client()
+        client.call("deposit")
+        store = node.host.store
+        old = store.agreement.commands["deposit"]
+        store.databases.enter(SUSPENDED).put(
+            "deposit", f"[[1, {old.code}, False, {old.reach}, ()]]"
+        )
+        client.call("raft.upgrade")
+        assert store.agreement.commands["deposit"].source
+        assert "suspended" in client.send("deposit").error

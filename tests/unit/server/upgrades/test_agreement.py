@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -14,6 +15,7 @@ from pyraft_fast._server.upgrades.agreement import (
     common,
     decode,
     encode,
+    next_agreement,
 )
 from tests.support.samples import examples
 
@@ -111,3 +113,30 @@ def test_notes_come_back_as_they_were(
         assert decode(encode(program)) == program
         agreement = Agreement(2, agree({}, {"a": offer}, (), "a"), -5, 77)
         assert read_agreement(agreement.encode()) == agreement
+
+
+def agreed_at(level: int, before: Meaning, *offered: Meaning) -> object:
+    current = Agreement(8, {"price": before})
+    known = {str(nid): Program(9, {"price": (one,)}) for nid, one in enumerate(offered)}
+    assert all(decode(encode(program)) == program for program in known.values())
+    changed = next_agreement(current, level, known, (), "0") or current
+    return read_agreement(changed.encode()).commands["price"]
+
+
+@pytest.mark.parametrize("layout", [(), (1, 1, 1, 0, 1)])
+def test_sources_count_from_level_9_on_once_all_nodes_have_had_the_same(
+    layout: tuple[int, ...],
+) -> None:
+    released = Meaning(1, 7, False, 70, layout)
+    counted, edited = released._replace(source=1), released._replace(source=2)
+    assert agreed_at(8, released, counted, edited, released) == released
+    assert agreed_at(8, released, counted, counted) == released
+    assert agreed_at(9, released, counted, counted, edited) == released
+    assert agreed_at(9, released, counted, counted) == counted
+    assert agreed_at(9, counted, counted, counted, edited) == ("2",)
+
+
+def test_the_older_fingerprints_follow_a_change_of_python() -> None:
+    older, newer = Meaning(1, 7, False, 70, source=1), Meaning(1, 8, False, 80, source=1)
+    assert agreed_at(9, older, newer, older) == older
+    assert agreed_at(9, older, newer, newer) == newer

@@ -19,7 +19,10 @@ class Scene:
         self.said: list[str] = []
         self.done: list[Any] = []
         self.versions: Any = SimpleNamespace(
-            refresh=lambda: None, foreign={"price": Meaning(1, 7, False)}, has_others=has_others
+            refresh=lambda: None,
+            may_be_unchanged=lambda name: False,
+            foreign={"price": Meaning(1, 7, False)},
+            has_others=has_others,
         )
         state: Any = SimpleNamespace(fail=lambda text, _: self.said.append(text))
         self.stall = ApplyStall(

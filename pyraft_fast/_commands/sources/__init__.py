@@ -1,0 +1,1 @@
+"""Finds the source that a write handler depends on. Start with `dependencies`."""

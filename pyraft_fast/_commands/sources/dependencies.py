@@ -1,0 +1,449 @@
+"""Collects the source that a write handler depends on, which nodes compare from level 9 on.
+
+Only source counts, because values may differ between nodes. We start at the handler with its
+decorators, and follow its names, also through imports inside functions. Types are not inferred: if
+counted code says `.fee`, every counted class contributes its member `fee`.
+
+Where a name does not tell the value, all source counts that could have made it:
+
+    a parameter of an enclosing function     every call of that function
+    `self`, or an argument of `partial`      every call that makes such an object
+    an object that is changed in place       every statement that changes it; see `changes`
+    `getattr` with a computed name           all members of the counted classes
+    `globals()`, or a module as a value      all names of that module
+    `import_module`, `sys.modules`, `eval`   the program's own files
+    more than `PIECES_MAX` definitions       the same
+
+Comments, docstrings, layout, the order of definitions and the names of the program's modules do not
+count. Nor does the statement that makes the node, since its id and address may stand there.
+Whatever this misses still shows in the handler's outcome.
+
+Agreements hold the checksum, so a change to what counts needs a new level.
+"""
+
+from __future__ import annotations
+
+import ast
+import builtins
+import copy
+import re
+import zlib
+from collections import Counter, deque
+from collections.abc import Callable, Hashable, Iterable
+from functools import partial
+from typing import Final
+
+from pyraft_fast._commands.fingerprint import package
+from pyraft_fast._commands.sources import changes
+from pyraft_fast._commands.sources.modules import (
+    DEFINITIONS,
+    FUNCTIONS,
+    Place,
+    SourceModule,
+    Variable,
+)
+from pyraft_fast._commands.sources.names import Names, Target
+from pyraft_fast._commands.sources.spelling import spell
+
+PIECES_MAX: Final = 1000  # definitions and statements that are followed from one handler
+# A method with another decorator, such as a validator, may run without being named.
+CALLED_BY_NAME: Final = {
+    "abstractmethod",
+    "cached_property",
+    "classmethod",
+    "property",
+    "staticmethod",
+}
+# A base class from another library may call any method, as `JSONEncoder` calls `default`.
+PASSIVE_BASES: Final = {"abc", "pyraft_fast", "typing"}
+ANY_MEMBER: Final = {
+    "__dict__", "__getattribute__", "getattr", "inspect.getmembers", "operator.attrgetter",
+    "operator.methodcaller", "vars",
+}  # fmt: skip
+ANY_MODULE: Final = {
+    "__import__", "eval", "exec", "importlib.import_module", "importlib.util.module_from_spec",
+    "pkgutil.resolve_name", "pydoc.locate", "runpy.run_module", "runpy.run_path", "sys.modules",
+    "django.utils.module_loading.import_string", "werkzeug.utils.import_string",
+}  # fmt: skip
+# The fields of compound statements that decide whether their bodies run, and with which values.
+HEADER_FIELDS: Final = ("test", "target", "iter", "items", "subject", "pattern", "guard", "type")
+
+
+class TooMuchSource(Exception):
+    """A handler reaches so much of its program that following it would hold up the start."""
+
+
+class Dependencies:
+    """The source of one handler. Add its parts, and then call `checksum`. Raises TooMuchSource."""
+
+    def __init__(self, names: Names) -> None:
+        self._names = names
+        self._checksums: set[int] = set()
+        self.guesses: set[str] = set()  # what counts only because it may matter, for a message
+        self._seen: set[Hashable] = set()
+        self._counted: set[ast.AST] = set()
+        self._steps: deque[Callable[[], None]] = deque()
+        # These come last, because they skip what names have led to anyway.
+        self._searches: list[Callable[[], None]] = []
+        self._attributes: set[str] = set()
+        self._members: list[tuple[str, Place]] = []  # they count once they are named
+        self._classes: list[Variable] = []
+
+    def checksum(self) -> int:
+        """Follow all that was added, and return a positive number."""
+        self._follow_names()
+        while self._searches:
+            searches, self._searches = self._searches, []
+            for search in searches:
+                search()
+            self._follow_names()
+        return sum(self._checksums) % (2**32 - 1) + 1
+
+    def _follow_names(self) -> None:
+        while self._steps:
+            while self._steps:
+                self._steps.popleft()()
+            members, self._members = self._members, []
+            for name, place in members:
+                if name in self._attributes:
+                    self._add_places([place])
+                elif self._attributes & ANY_MEMBER:
+                    self._add_places([place], "all members of its classes")
+                else:
+                    self._members.append((name, place))
+            while self._classes and "__subclasses__" in self._attributes:
+                self._searches.append(partial(self._add_subclasses, self._classes.pop()))
+
+    def _is_new(self, *key: Hashable) -> bool:
+        is_new = key not in self._seen
+        self._seen.add(key)
+        return is_new
+
+    def _is_counted(self, module: SourceModule, node: ast.AST) -> bool:
+        return not self._counted.isdisjoint(module.ancestors(node))
+
+    # The parts of a handler
+
+    def add_function(self, module: SourceModule, node: ast.AST, is_wrapped: bool) -> None:
+        """Count a function without its name, unless a decorator has led to it already.
+
+        With `is_wrapped`, a library holds it, and perhaps some arguments too.
+        """
+        if self._is_counted(module, node):
+            return
+        self._counted.add(node)
+        nameless = copy.copy(node)
+        if isinstance(node, FUNCTIONS) and isinstance(nameless, FUNCTIONS):
+            nameless.name = ""
+            if is_wrapped:
+                self._searches.append(partial(self._add_wrapping, module.defined_by(node)))
+        elif is_wrapped and (call := changes.receiving_call(module, node)):
+            self._add_places([(module, call)])
+        self._steps.append(partial(self._add_tree, module, nameless))
+        self._follow_names()
+
+    def add_owner(self, module: SourceModule, node: ast.ClassDef) -> None:
+        """Count the class of the object that a handler is bound to, and what makes such objects."""
+        uses = self._names.uses(module.defined_by(node))
+        if any(changes.is_decorator(*use) and self._is_counted(*use) for use in uses):
+            return  # it counts already, with its arguments
+        self._steps.append(partial(self._add_class, module, node))
+        self._searches.append(partial(self._add_calls, module.defined_by(node)))
+
+    def add_files(self, module: SourceModule) -> None:
+        """Count the files of the program that has this module."""
+        if self._is_new("files", module):
+            self.guesses.add("all of the program's files")
+            self._checksums.add(sum(other.checksum for other in self._names.files_around(module)))
+
+    def add_words(self, words: Iterable[str]) -> None:
+        """Count some ASCII text."""
+        self._checksums.add(zlib.crc32(" ".join(words).encode()))
+
+    # Pieces of source
+
+    def _add_places(self, places: Iterable[Place], guess: str = "") -> None:
+        """Count statements or expressions. Their order within a module counts too."""
+        positions = Counter[SourceModule]()
+        for module, node in places:
+            positions[module] += 1
+            self._steps.append(partial(self._add_place, module, node, positions[module]))
+            is_bare_call = isinstance(node, ast.Call) and not (node.args or node.keywords)
+            if guess and not (is_bare_call or self._is_counted(module, node)):
+                self.guesses.add(guess)
+
+    def _add_place(self, module: SourceModule, node: ast.AST, position: int) -> None:
+        if not self._is_new("place", node, position):
+            return
+        parts = [position, _conditions(module, node)]
+        if isinstance(node, ast.ClassDef):
+            self._add_class(module, node)
+            parts.append(node.name)
+        elif isinstance(node, (ast.expr, *FUNCTIONS)) or not hasattr(node, "body"):
+            self._counted.add(node)
+            parts.append(node)
+        else:  # a `for` or `with` that binds a name
+            parts.append(_header(node))
+        self._add_tree(module, parts)
+
+    def _add_tree(self, module: SourceModule, tree: object) -> None:
+        if len(self._checksums) > PIECES_MAX:
+            raise TooMuchSource
+        self.add_words(spell(tree, partial(self._visit, module)))
+
+    def _add_class(self, module: SourceModule, node: ast.ClassDef) -> None:
+        if not self._is_new("class", node):
+            return
+        bases = {
+            package(base) for base in self._names.lineage(module, node) if isinstance(base, str)
+        }
+        whole: list[object] = [node.bases, node.keywords, node.decorator_list]
+        for member in node.body:
+            if isinstance(member, FUNCTIONS):
+                if bases - PASSIVE_BASES or self._runs_unnamed(module, member):
+                    self._add_places([(module, member)])
+                else:
+                    self._members.append((member.name, (module, member)))
+                if member.name == "__init_subclass__":
+                    self._attributes.add("__subclasses__")
+            elif "pyraft_fast" in bases and isinstance(member, ast.AnnAssign):
+                # The fields of a machine are stored separately. Other classes form one value.
+                self._members.append((ast.unparse(member.target), (module, member)))
+            else:
+                whole.append(member)
+        for inner in ast.walk(node):
+            match inner:
+                case ast.Attribute(ast.Name("self" | "cls"), name) if changes.is_written(
+                    module, inner
+                ):
+                    if "pyraft_fast" not in bases or not self._is_in_command(module, inner):
+                        self._members.append((name, (module, module.statement(inner))))
+                case ast.keyword("metaclass"):
+                    self._attributes.add("__subclasses__")
+        self._classes.append(module.defined_by(node))
+        self._add_tree(module, whole)
+
+    def _runs_unnamed(
+        self, module: SourceModule, method: ast.FunctionDef | ast.AsyncFunctionDef
+    ) -> bool:
+        if method.name.startswith("__") and method.name.endswith("__"):
+            return True
+        if self._is_in_command(module, method):
+            return False
+        decorators = {ast.unparse(one).rpartition(".")[2] for one in method.decorator_list}
+        return bool(decorators - CALLED_BY_NAME)
+
+    def _is_in_command(self, module: SourceModule, node: ast.AST) -> bool:
+        functions = [outer for outer in module.ancestors(node) if isinstance(outer, FUNCTIONS)]
+        return any(
+            self._is_ours(module, one) for outer in functions for one in outer.decorator_list
+        )
+
+    def _is_ours(self, module: SourceModule, decorator: ast.AST) -> bool:
+        targets = self._names.resolve(module, getattr(decorator, "func", decorator))
+        return any(isinstance(one, str) and package(one) == "pyraft_fast" for one in targets)
+
+    # Following names
+
+    def _visit(self, module: SourceModule, node: ast.AST) -> object:
+        """Follow what a node names, and return what to spell in its place."""
+        match node:
+            case ast.FunctionDef() | ast.AsyncFunctionDef():
+                node = copy.copy(node)
+                node.decorator_list = [
+                    one for one in node.decorator_list if not self._is_ours(module, one)
+                ]
+            case ast.Import() | ast.ImportFrom():
+                return None  # what it imports counts where it is used
+            case ast.Call(ast.Name("getattr"), [holder, ast.Constant(str(name)), *default]):
+                self._attributes.add(name)
+                return ["getattr", holder, name, default]
+            case ast.Call(callee) if self._names.makes_node(module, callee):
+                return "node"
+            case ast.Name(name) | ast.Attribute(_, name):
+                return self._visit_name(module, node, name)
+            case ast.arg(annotation=ast.expr() as hint) | ast.AnnAssign(annotation=hint):
+                self._add_quoted_types(module, hint)
+        return node
+
+    def _visit_name(self, module: SourceModule, node: ast.AST, name: str) -> object:
+        targets = self._names.resolve(module, node)
+        if isinstance(node, ast.Attribute) and not targets:
+            self._attributes.add(name)
+            if self._may_be_node(module, node.value) and self._is_new("of the node", name):
+                self._searches.append(partial(self._add_node_member, name))
+            return node
+        is_read = not changes.is_written(module, node)
+        for target in targets:
+            self._add_target(module, target, is_read)
+        if not targets and hasattr(builtins, name):
+            self._add_target(module, name, is_read)
+        is_generated = not (hasattr(builtins, name) or name.startswith("__"))
+        if not targets and (name == "globals" or (is_generated and "globals" in module.mentions)):
+            self._add_module(module)
+        libraries = [
+            one for one in targets if isinstance(one, str) and package(one) != "pyraft_fast"
+        ]
+        return sorted(set(libraries)) or name
+
+    def _may_be_node(self, module: SourceModule, node: ast.expr) -> bool:
+        if not isinstance(node, ast.Name) or node.id in ("self", "cls"):
+            return False
+        variable = module.variable(node)
+        is_parameter = any(isinstance(binding, ast.arg) for binding in variable.bindings)
+        return is_parameter or self._names.is_node(variable)
+
+    def _add_quoted_types(self, module: SourceModule, hint: ast.AST) -> None:
+        for node in ast.walk(hint):
+            if isinstance(node, ast.Constant) and isinstance(node.value, str):
+                for dotted in re.findall(r"[\w.]+", node.value):
+                    for target in self._names.resolve_text(module, dotted):
+                        if isinstance(target, Variable):
+                            self._add_target(module, target, True)
+
+    def _add_target(self, module: SourceModule, target: Target, is_read: bool) -> None:
+        if isinstance(target, SourceModule):
+            self._add_module(target)
+        elif isinstance(target, Variable):
+            self._add_variable(target, is_read)
+        elif target in ANY_MEMBER:
+            self._attributes.add(target)
+        elif target in ANY_MODULE or target.startswith("sys.modules."):
+            self._add_module(module)
+            self.add_files(module)
+
+    def _add_variable(self, variable: Variable, is_read: bool) -> None:
+        module = variable.module
+        if self._is_counted(module, variable.scope) or self._names.is_node(variable):
+            return
+        if is_read:
+            self._searches.append(partial(self._add_changes, variable))
+        if not self._is_new("variable", variable):
+            return
+        if not variable.bindings:  # such as `rates.__dict__`, or a name from `__getattr__`
+            self._add_module(module)
+        bindings = [node for node in variable.bindings if not isinstance(node, ast.arg)]
+        self._add_places((module, module.statement(node)) for node in bindings)
+        if len(bindings) < len(variable.bindings):
+            self._searches.append(partial(self._add_arguments, module, variable.scope))
+
+    # Where names do not tell the value
+
+    def _add_module(self, module: SourceModule) -> None:
+        if not self._is_new("module", module):
+            return
+        self.guesses.add(f"all of {module.path}")
+        for scope, name in module.bindings:
+            if scope is module.tree and name != "*":
+                for target in self._names.origins(Variable(module, scope, name)):
+                    if not isinstance(target, str):
+                        self._steps.append(partial(self._add_target, module, target, True))
+        self._add_places(
+            (module, module.statement(use)) for use in module.mentions.get("globals", ())
+        )
+        for other in self._names.included_in(module):
+            self._add_module(other)
+
+    def _add_arguments(self, module: SourceModule, function: ast.AST) -> None:
+        """Count what a function may be called with."""
+        if self._is_counted(module, function) or not self._is_new("arguments", function):
+            return
+        if not isinstance(function, FUNCTIONS):
+            self._add_places([(module, module.statement(function))])
+            if isinstance(assignment := module.parents[function], ast.Assign):
+                for variable in self._variables(module, assignment.targets):
+                    self._add_calls(variable)
+            return
+        self._steps.append(partial(self._add_tree, module, function.args))
+        outer = next(module.scopes(function))
+        if isinstance(outer, ast.ClassDef):
+            self._add_calls(module.defined_by(outer))
+            calls = [
+                changes.chain_from(module, use)[-1]
+                for use in module.mentions.get(function.name, ())
+            ]
+            self._add_places([(module, call) for call in calls], f"every call of {function.name}")
+            return
+        self._add_calls(module.defined_by(function))
+        if isinstance(outer, FUNCTIONS):  # which may return it, as a decorator with arguments does
+            self._add_arguments(module, outer)
+
+    def _add_calls(self, variable: Variable) -> None:
+        if self._names.is_node(variable) or not self._is_new("calls", variable):
+            return
+        places: list[Place] = []
+        for module, use in self._names.uses(variable):
+            chain, statement = changes.chain_from(module, use), module.statement(use)
+            if changes.is_decorator(module, use) or use in getattr(statement, "bases", ()):
+                places.append((module, statement))
+            elif any(isinstance(link, ast.Call) for link in chain):
+                places.append((module, chain[-1]))
+            elif call := changes.receiving_call(module, use):
+                places.append((module, call))
+            elif isinstance(statement, ast.Assign) and len(chain) == 1:  # an alias, or a table
+                for holder in self._variables(module, statement.targets):
+                    self._add_calls(holder)
+            if isinstance(statement, ast.Assign) and statement.value is chain[-1]:
+                for result in self._variables(module, statement.targets):
+                    self._add_changes(result)
+        self._add_places(places, f"every call of {variable.name}")
+
+    def _variables(self, module: SourceModule, targets: list[ast.expr]) -> list[Variable]:
+        return [module.variable(target) for target in targets if isinstance(target, ast.Name)]
+
+    def _add_wrapping(self, variable: Variable) -> None:
+        uses: Iterable[Place] = self._names.uses(variable)
+        if isinstance(variable.scope, ast.ClassDef):
+            uses = [
+                (variable.module, use) for use in variable.module.mentions.get(variable.name, ())
+            ]
+        calls = [
+            (module, call) for module, use in uses if (call := changes.receiving_call(module, use))
+        ]
+        self._add_places(calls, f"every call that takes {variable.name}")
+
+    def _add_changes(self, variable: Variable) -> None:
+        if self._names.is_node(variable) or not self._is_new("changes", variable):
+            return
+        places: list[Place] = []
+        for module, use in self._names.uses(variable):
+            if isinstance(parent := module.parents[use], ast.Assign) and parent.value is use:
+                for alias in self._variables(module, parent.targets):
+                    self._add_changes(alias)
+            if not changes.may_change(self._names, variable, module, use):
+                continue
+            if not self._is_counted(module, use):
+                places.append((module, module.statement(use)))
+            # A decorator that fills a registry may be the handler's own, and so be counted.
+            for scope in module.scopes(use):
+                if isinstance(scope, FUNCTIONS) and self._is_counted(module, scope):
+                    places += self._decorated_by(module.defined_by(scope))
+        self._add_places(places, f"all code that changes {variable.name}")
+
+    def _decorated_by(self, variable: Variable) -> list[Place]:
+        uses = [place for place in self._names.uses(variable) if changes.is_decorator(*place)]
+        return [(module, module.statement(use)) for module, use in uses]
+
+    def _add_subclasses(self, variable: Variable) -> None:
+        places = [(module, module.statement(use)) for module, use in self._names.uses(variable)]
+        classes = [place for place in places if isinstance(place[1], ast.ClassDef)]
+        self._add_places(classes, f"all subclasses of {variable.name}")
+
+    def _add_node_member(self, name: str) -> None:
+        self._add_places(self._names.node_members(name))
+
+
+def _header(node: ast.AST) -> list[object]:
+    return [getattr(node, field, None) for field in HEADER_FIELDS]
+
+
+def _conditions(module: SourceModule, node: ast.AST) -> list[object]:
+    """The headers of the branches and loops around a node, within its function."""
+    found: list[object] = []
+    for child in module.ancestors(node):
+        parent = module.parents.get(child)
+        if parent is None or isinstance(parent, DEFINITIONS):
+            break
+        if isinstance(child, (ast.stmt, ast.match_case)) and parent is not module.tree:
+            found += [_header(parent), child in getattr(parent, "orelse", ())]
+    return found

@@ -1,0 +1,109 @@
+"""Takes a handler apart into the functions and objects whose source counts."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import inspect
+from collections.abc import Callable
+from functools import partial
+from itertools import chain
+from types import FunctionType, MethodType
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from pyraft_fast._commands.fingerprint import bare, definitions, first_line, package, unwrapped
+from pyraft_fast._commands.sources.dependencies import Dependencies, TooMuchSource
+from pyraft_fast._commands.sources.modules import FUNCTIONS, Place, SourceModule
+from pyraft_fast._commands.sources.names import Names
+from pyraft_fast._commands.sources.spelling import spell
+
+LAYERS_MAX: Final = 100  # wrappers and enclosed functions of one handler
+NamesOf: TypeAlias = Callable[[str], Names]  # by package; handlers share what has been resolved
+
+
+class HandlerSource(NamedTuple):
+    """A handler's fingerprint, which is 0 without source, and its `Dependencies.guesses`."""
+
+    checksum: int
+    guesses: list[str]
+
+
+def source_of(
+    handler: Callable[..., object], declarations: object, names_of: NamesOf
+) -> HandlerSource:
+    """The fingerprint of a handler's source, and of some plain values that describe it."""
+    layers = _layers(handler)
+    names = names_of(package(getattr([*unwrapped(handler), handler][0], "__module__", None)))
+    functions = [layer for layer in layers if type(layer) is FunctionType]
+    places = [_definitions(names, function) for function in reversed(functions)]
+    is_wrapped = not all(places) or any(type(layer) is partial for layer in layers)
+    owners = [place for layer in layers for place in _classes(names, layer)]
+    if not any(places):
+        return HandlerSource(0, [])
+    dependencies = Dependencies(names)
+    dependencies.add_words([ascii(declarations)])
+    try:
+        for module, node in chain(*places):
+            dependencies.add_function(module, node, is_wrapped)
+        for module, kind in owners:
+            dependencies.add_owner(module, kind)
+        checksum = dependencies.checksum()
+    except (TooMuchSource, RecursionError):
+        dependencies = Dependencies(names)
+        for module, node in chain(*places):
+            dependencies.add_words([ascii(declarations), *spell(node)])
+            dependencies.add_files(module)
+        checksum = dependencies.checksum()
+    return HandlerSource(checksum, sorted(dependencies.guesses))
+
+
+def _layers(handler: object) -> list[Any]:
+    """A handler and all that it wraps, outermost first."""
+    layers = [bare(handler)]
+    for layer in layers:
+        for inner in _inside(layer):
+            if len(layers) < LAYERS_MAX and not any(inner is known for known in layers):
+                layers.append(inner)
+    return layers
+
+
+def _inside(layer: Any) -> list[object]:
+    """Goes by exact types, because any other look at a lazy object would load it."""
+    if type(layer) is MethodType:
+        return [layer.__self__, layer.__func__]
+    if issubclass(type(layer), partial):
+        return [layer.func]
+    held = [inspect.getattr_static(type(layer), "__call__", None)]
+    if type(layer) is FunctionType:
+        for cell in layer.__closure__ or ():
+            with contextlib.suppress(ValueError):  # not assigned yet
+                held.append(cell.cell_contents)
+    wrapped = inspect.getattr_static(layer, "__wrapped__", None)
+    functions: list[object] = [value for value in held if type(value) is FunctionType]
+    return functions if wrapped is None else [*functions, wrapped]
+
+
+def _definitions(names: Names, function: FunctionType) -> list[Place]:
+    """A function's source. Lambdas that share a line cannot be told apart.
+
+    `functools.wraps` replaces a function's name and module, but not its code or its globals.
+    """
+    module, code = names.module(str(function.__globals__.get("__name__"))), function.__code__
+    if module is None:
+        return []
+    return [
+        (module, node)
+        for node in definitions(module.tree)
+        if isinstance(node, (*FUNCTIONS, ast.Lambda))
+        and (getattr(node, "name", "<lambda>"), first_line(node))
+        == (code.co_name, code.co_firstlineno)
+    ]
+
+
+def _classes(names: Names, layer: object) -> list[tuple[SourceModule, ast.ClassDef]]:
+    kind: Any = layer if issubclass(type(layer), type) else type(layer)
+    module = names.module(kind.__module__)
+    if module is None:
+        return []
+    classes = [node for node in definitions(module.tree) if isinstance(node, ast.ClassDef)]
+    return [(module, node) for node in classes if node.name == kind.__name__]

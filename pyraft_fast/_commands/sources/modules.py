@@ -1,0 +1,216 @@
+"""The source of one module: its scopes, and the places that bind and mention each name."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import sys
+import zlib
+from collections.abc import Iterator
+from functools import cached_property, lru_cache
+from importlib.machinery import ModuleSpec
+from importlib.util import decode_source, find_spec
+from pathlib import Path
+from pkgutil import get_importer
+from typing import Final, NamedTuple, TypeAlias
+
+from pyraft_fast._commands.fingerprint import file_of, parse_source
+from pyraft_fast._commands.sources.spelling import spell
+
+MODULES_MAX: Final = 10_000  # whose source is kept
+FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
+DEFINITIONS: Final = (*FUNCTIONS, ast.ClassDef)
+COMPREHENSIONS: Final = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
+
+
+class Variable(NamedTuple):
+    """A name in a module, class, function or comprehension."""
+
+    module: SourceModule
+    scope: ast.AST
+    name: str
+
+    @property
+    def bindings(self) -> list[ast.AST]:
+        """The definitions, targets, parameters and imports that give it a value."""
+        return self.module.bindings.get((self.scope, self.name), [])
+
+    @property
+    def imports(self) -> list[ast.alias]:
+        return [node for node in self.bindings if isinstance(node, ast.alias)]
+
+
+class SourceModule:
+    """A module of the program, whether it is imported or not. It is parsed on first use."""
+
+    def __init__(self, name: str, path: str, package: str, text: str) -> None:
+        self.name = name
+        self.path = path
+        self.package = package  # where relative imports start
+        self.text = text
+
+    @cached_property
+    def checksum(self) -> int:
+        """Covers the whole module. Its tree is not kept, since a program may have thousands."""
+        return zlib.crc32(" ".join(spell(self._parse())).encode())
+
+    @cached_property
+    def tree(self) -> ast.Module:
+        return self._parse()
+
+    def _parse(self) -> ast.Module:
+        try:
+            return parse_source(self.text)
+        except (SyntaxError, ValueError, RecursionError):
+            return ast.Module([], [])
+
+    @cached_property
+    def parents(self) -> dict[ast.AST, ast.AST]:
+        """The parent of every node, in the order of the source."""
+        parents = {}
+        waiting: list[tuple[ast.AST, ast.AST]] = [(top, self.tree) for top in self.tree.body[::-1]]
+        while waiting:
+            node, parents[node] = waiting.pop()
+            waiting += [(child, node) for child in ast.iter_child_nodes(node)][::-1]
+        return parents
+
+    @cached_property
+    def mentions(self) -> dict[str, list[ast.AST]]:
+        """The names and attributes in the module. An alias is listed under both its names."""
+        originals = {node.asname: node.name for node in self.parents if isinstance(node, ast.alias)}
+        found: dict[str, list[ast.AST]] = {}
+        for node in self.parents:
+            if isinstance(node, ast.Attribute):
+                found.setdefault(node.attr, []).append(node)
+            elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load):
+                for name in {node.id, originals.get(node.id, node.id)}:
+                    found.setdefault(name, []).append(node)
+        return found
+
+    @cached_property
+    def bindings(self) -> dict[tuple[ast.AST, str], list[ast.AST]]:
+        """`Variable.bindings`, by scope and name."""
+        found: dict[tuple[ast.AST, str], list[ast.AST]] = {}
+        for node in self.parents:
+            if name := _bound_name(node):
+                found.setdefault((next(self.scopes(node)), name), []).append(node)
+        for node in self.parents:
+            for name in node.names if isinstance(node, (ast.Global, ast.Nonlocal)) else ():
+                inner, *outer = self.scopes(node)
+                owner: ast.AST = self.tree
+                if isinstance(node, ast.Nonlocal):
+                    owner = next((scope for scope in outer if (scope, name) in found), owner)
+                if moved := found.pop((inner, name), None):
+                    found.setdefault((owner, name), []).extend(moved)
+        return found
+
+    def ancestors(self, node: ast.AST) -> Iterator[ast.AST]:
+        """A node and all that contain it, innermost first."""
+        yield node
+        while node in self.parents:
+            node = self.parents[node]
+            yield node
+
+    def scopes(self, node: ast.AST) -> Iterator[ast.AST]:
+        """The scopes around a node, innermost first. Defaults and decorators stand outside."""
+        for child in self.ancestors(node):
+            parent = self.parents.get(child)
+            is_parameter = isinstance(node, ast.arg) and child is self.parents[node]
+            if isinstance(parent, (*DEFINITIONS, ast.Lambda)):
+                if is_parameter or isinstance(child, ast.stmt) or child is parent.body:
+                    yield parent
+            elif isinstance(parent, COMPREHENSIONS):
+                outside = parent.generators[0].iter
+                if outside not in self.ancestors(node):
+                    yield parent
+        yield self.tree
+
+    def variable(self, node: ast.Name) -> Variable:
+        """The variable that a name stands for."""
+        for depth, scope in enumerate(self.scopes(node)):
+            bindings = self.bindings.get((scope, node.id), [])
+            if not bindings:
+                continue
+            # Methods do not see the names of their class, and `FEE = FEE` there reads a global.
+            is_hidden = depth or self.statement(bindings[0]) is self.statement(node)
+            if not (isinstance(scope, ast.ClassDef) and is_hidden):
+                return Variable(self, scope, node.id)
+        return Variable(self, self.tree, node.id)
+
+    def defined_by(self, node: ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef) -> Variable:
+        """The variable that holds a function or class."""
+        return Variable(self, next(self.scopes(node)), node.name)
+
+    def statement(self, node: ast.AST) -> ast.stmt:
+        """The innermost statement around a node."""
+        return next(outer for outer in self.ancestors(node) if isinstance(outer, ast.stmt))
+
+    def imported_from(self, node: ast.ImportFrom) -> str:
+        """The full name of the module in `from ... import`."""
+        parts = [self.package.rsplit(".", node.level - 1)[0]] if node.level else []
+        return ".".join(filter(None, [*parts, node.module]))
+
+
+Place: TypeAlias = tuple[SourceModule, ast.AST]
+
+
+def _bound_name(node: ast.AST) -> str | None:
+    if isinstance(node, ast.Name):
+        return None if isinstance(node.ctx, ast.Load) else node.id
+    if isinstance(node, ast.arg):
+        return node.arg
+    if isinstance(node, ast.alias):
+        return node.asname or node.name.partition(".")[0]
+    if isinstance(node, ast.MatchMapping):
+        return node.rest
+    if isinstance(node, (*DEFINITIONS, ast.ExceptHandler, ast.MatchAs, ast.MatchStar)):
+        return node.name
+    return None
+
+
+def path_of(name: str) -> str:
+    """The file of a module, the folder of a namespace package, or "". Nothing is imported."""
+    if path := file_of(name):
+        return path
+    spec = _find_spec(name)
+    if spec is not None and spec.has_location:
+        return str(spec.origin)
+    return next(iter(folders_of(name)), "")
+
+
+def _find_spec(name: str) -> ModuleSpec | None:
+    parent = name.rpartition(".")[0]
+    if not parent:
+        try:
+            return find_spec(name)
+        except (ImportError, ValueError):
+            return None
+    finders = map(get_importer, folders_of(parent))  # `find_spec` would import the parent
+    specs = [spec for finder in finders if finder and (spec := finder.find_spec(name))]
+    return max(specs, key=lambda spec: spec.loader is not None, default=None)
+
+
+def folders_of(package: str) -> list[str]:
+    """The folders with the modules of a package."""
+    if package in sys.modules:
+        return list(getattr(sys.modules[package], "__dict__", {}).get("__path__", ()))
+    spec = _find_spec(package)
+    return [] if spec is None else list(spec.submodule_search_locations or ())
+
+
+def load(name: str, path: str) -> SourceModule:
+    """A module's source, which may be empty. It is read once, since a deployment may replace it."""
+    return _load(name, path, sys.modules.get(name))
+
+
+@lru_cache(maxsize=MODULES_MAX)
+def _load(name: str, path: str, imported: object) -> SourceModule:
+    package = name if Path(path).stem == "__init__" else name.rpartition(".")[0]
+    try:
+        if Path(path).is_file():
+            text = decode_source(Path(path).read_bytes())
+        else:
+            text = inspect.getsource(sys.modules[name])  # in a zip file
+    except (OSError, KeyError, TypeError, SyntaxError, ValueError):
+        text = ""
+    return SourceModule(name, path, getattr(imported, "__package__", None) or package, text)

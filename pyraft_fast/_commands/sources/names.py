@@ -1,0 +1,238 @@
+"""Resolves the names in a program's source across its modules, without running any of it."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import os
+import re
+import sys
+from collections.abc import Iterator
+from functools import cached_property
+from itertools import islice
+from pathlib import Path
+from pkgutil import iter_modules
+from typing import Final, TypeAlias
+
+from pyraft_fast._commands.fingerprint import LIBRARY_FOLDERS, package
+from pyraft_fast._commands.sources.modules import (
+    Place,
+    SourceModule,
+    Variable,
+    folders_of,
+    load,
+    path_of,
+)
+
+FILES_MAX: Final = 2_000  # that count as the program's own
+NODE_MAKERS: Final = ("RaftNode", "make_default_node")
+NODE_CLASS: Final = re.compile(r"class \w+\([^)]*RaftNode")
+# What an expression stands for. A str is the full name of something in a library.
+Target: TypeAlias = Variable | SourceModule | str
+
+
+class Names:
+    """The names of the program in package `home`, which may be installed like a library.
+
+    It remembers its answers, so make a new one when the program may have imported more.
+    """
+
+    def __init__(self, home: str) -> None:
+        self._home = home
+        self._modules: dict[str, SourceModule | None] = {}
+        self._resolved: dict[ast.AST, list[Target]] = {}
+        self._uses: dict[Variable, list[Place]] = {}
+
+    def module(self, name: str) -> SourceModule | None:
+        """A module of the program, or None for any other."""
+        if name not in self._modules:
+            path = path_of(name)
+            self._modules[name] = load(name, path) if self._is_own(name, path) else None
+        return self._modules[name]
+
+    def _is_own(self, name: str, path: str) -> bool:
+        if not path or package(name) == "pyraft_fast":
+            return False
+        if path.startswith(LIBRARY_FOLDERS) or "-packages/" in path:
+            return package(name) == self._home and self._home not in sys.stdlib_module_names
+        return True
+
+    @cached_property
+    def imported(self) -> list[SourceModule]:
+        """The program's modules that have run. Only they can have changed a variable."""
+        names = ["__main__"]
+        for name, module in sys.modules.copy().items():
+            with contextlib.suppress(AttributeError, TypeError):
+                # An ordinary look at a lazy module would import it.
+                variables = object.__getattribute__(module, "__dict__")
+                if variables.get("__name__") == name != "__main__":
+                    names += [name] if self._is_own(name, variables.get("__file__")) else []
+        modules = [found for name in names if (found := self.module(name))]
+        return sorted(modules, key=lambda module: module.path)  # nodes may import in another order
+
+    def files_around(self, module: SourceModule) -> Iterator[SourceModule]:
+        """The modules in the outermost package of a module, or else in and below its folder."""
+        root = Path(module.path).absolute().parents[module.package.count(".")]
+        for path in islice(_python_files(root), FILES_MAX):
+            yield load("", path)
+
+    def resolve(self, module: SourceModule, node: ast.AST) -> list[Target]:
+        """What a name such as `FEE` or `rates.FEE` may stand for. Other expressions give []."""
+        if node not in self._resolved:
+            self._resolved[node] = self._resolve(module, node)
+        return self._resolved[node]
+
+    def _resolve(self, module: SourceModule, node: ast.AST) -> list[Target]:
+        if isinstance(node, ast.Name):
+            return self.origins(module.variable(node))
+        if isinstance(node, ast.Attribute):
+            holders = self.resolve(module, node.value)
+            return [found for holder in holders for found in self._member(holder, node.attr, ())]
+        return []
+
+    def resolve_text(self, module: SourceModule, dotted: str) -> list[Target]:
+        """Like `resolve`, for a global name in a quoted annotation."""
+        first, *others = dotted.split(".")
+        found = self.origins(Variable(module, module.tree, first))
+        for name in others:
+            found = [member for holder in found for member in self._member(holder, name, ())]
+        return found
+
+    def included_in(self, module: SourceModule) -> list[SourceModule]:
+        """The modules that add to the names of a module: its submodules, and its `import *`."""
+        names = []
+        for alias in Variable(module, module.tree, "*").bindings:
+            if isinstance(statement := module.parents[alias], ast.ImportFrom):
+                names.append(module.imported_from(statement))
+        names += [f"{module.name}.{found.name}" for found in iter_modules(folders_of(module.name))]
+        return [other for name in names if (other := self.module(name))]
+
+    def origins(self, variable: Variable, passed: tuple[Variable, ...] = ()) -> list[Target]:
+        """Follow a variable through imports. An unbound name, such as `len`, gives []."""
+        if variable in passed:
+            return []
+        module, scope, name = variable
+        aliases = variable.imports
+        found: list[Target] = [variable] if len(aliases) < len(variable.bindings) else []
+        for alias in aliases + Variable(module, scope, "*").imports:
+            statement = module.parents[alias]
+            if isinstance(statement, ast.ImportFrom):
+                source = module.imported_from(statement)
+                holder = self.module(source) or source
+                if alias.name != "*":
+                    found += self._member(holder, alias.name, (*passed, variable))
+                elif isinstance(holder, SourceModule):
+                    found += self.origins(Variable(holder, holder.tree, name), (*passed, variable))
+            else:
+                source = alias.name if alias.asname else name
+                found.append(self.module(source) or source)
+        return found
+
+    def _member(self, holder: Target, name: str, passed: tuple[Variable, ...]) -> list[Target]:
+        if isinstance(holder, str):
+            return [f"{holder}.{name}"]
+        if isinstance(holder, Variable):
+            return []
+        variable = Variable(holder, holder.tree, name)
+        return self.origins(variable, passed) or [self.module(f"{holder.name}.{name}") or variable]
+
+    def uses(self, variable: Variable) -> list[Place]:
+        """The expressions that stand for a variable, in whichever module."""
+        if variable not in self._uses:
+            self._uses[variable] = [
+                (module, node)
+                for module in self._importers(variable)
+                for node in module.mentions.get(variable.name, ())
+                if variable in self.resolve(module, node)
+            ]
+        return self._uses[variable]
+
+    def _importers(self, variable: Variable) -> list[SourceModule]:
+        """The modules whose text could name a variable. The others need not be parsed."""
+        found = [variable.module]
+        if variable.scope is not variable.module.tree:
+            return found
+        others = [
+            one for one in self.imported if variable.name in one.text or "import *" in one.text
+        ]
+        for holder in found:  # it grows, because a module can pass a name on
+            if variable in self.origins(Variable(holder, holder.tree, variable.name)):
+                word = holder.name.rpartition(".")[2]
+                for other in others:
+                    may_import = word in other.text or other.package.startswith(holder.name)
+                    if may_import and other not in found:
+                        found.append(other)
+        return found
+
+    def lineage(self, module: SourceModule, node: ast.AST) -> list[Place | str]:
+        """The definitions that an expression names, and all their base classes."""
+        found: list[Place | str] = []
+        waiting = [(module, node)]
+        while waiting:
+            module, node = waiting.pop()
+            if isinstance(node, ast.Subscript):
+                node = node.value
+            if isinstance(node, ast.ClassDef) and (module, node) not in found:
+                found.append((module, node))
+                waiting += [(module, base) for base in node.bases]
+            for target in self.resolve(module, node):
+                if isinstance(target, str):
+                    found.append(target)
+                elif isinstance(target, Variable):
+                    classes = [one for one in target.bindings if isinstance(one, ast.ClassDef)]
+                    waiting += [(target.module, one) for one in classes]
+        return found
+
+    def makes_node(self, module: SourceModule, node: ast.AST) -> bool:
+        """Whether a call of this class or function gives a `RaftNode`."""
+        bases = self.lineage(module, node)
+        return any(isinstance(base, str) and base.endswith(NODE_MAKERS) for base in bases)
+
+    def is_node(self, variable: Variable) -> bool:
+        """Whether a variable holds a `RaftNode`."""
+        module = variable.module
+        for binding in variable.bindings:
+            match module.parents[binding]:
+                case ast.Assign(value=call) | ast.AnnAssign(value=call) | ast.withitem(call):
+                    if isinstance(call, ast.Call) and self.makes_node(module, call.func):
+                        return True
+        if variable.scope is not module.tree:
+            return False
+        value = getattr(sys.modules.get(module.name), "__dict__", {}).get(variable.name)
+        return any(kind.__name__ in NODE_MAKERS for kind in type(value).__mro__)
+
+    def node_members(self, name: str) -> Iterator[Place]:
+        """What the program gives its node under this name: in a subclass, or as `node.fee = 3`."""
+        assignment = re.compile(rf"\.{name}\s*=[^=]")
+        for module in self._node_makers:
+            if not (
+                assignment.search(module.text)
+                or (name in module.text and NODE_CLASS.search(module.text))
+            ):
+                continue
+            for (scope, bound), bindings in module.bindings.items():
+                if bound == name and self.makes_node(module, scope):
+                    yield from ((module, module.statement(binding)) for binding in bindings)
+            for use in module.mentions.get(name, ()):
+                if isinstance(use, ast.Attribute) and isinstance(use.ctx, ast.Store):
+                    holders = [
+                        one for one in self.resolve(module, use.value) if isinstance(one, Variable)
+                    ]
+                    is_in_subclass = any(
+                        self.makes_node(module, scope) for scope in module.scopes(use)
+                    )
+                    if is_in_subclass or any(map(self.is_node, holders)):
+                        yield module, module.statement(use)
+
+    @cached_property
+    def _node_makers(self) -> list[SourceModule]:
+        return [one for one in self.imported if any(name in one.text for name in NODE_MAKERS)]
+
+
+def _python_files(root: Path) -> Iterator[str]:
+    """Folders without any are not searched, which leaves out data and virtual environments."""
+    for folder, subfolders, files in os.walk(root):
+        names = sorted(name for name in files if name.endswith(".py") and name[:-3].isidentifier())
+        is_searched = names or folder == str(root)
+        subfolders[:] = sorted(filter(str.isidentifier, subfolders)) if is_searched else []
+        yield from (os.path.join(folder, name) for name in names)

@@ -1,0 +1,55 @@
+"""Spells a syntax tree in the same words on every Python. Agreements depend on these words."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Callable, Iterator
+from typing import Final
+
+IGNORED_FIELDS: Final = frozenset({"ctx", "kind", "returns", "type_comment", "type_ignores"})
+
+
+def spell(tree: object, rewrite: Callable[[ast.AST], object] = lambda node: node) -> Iterator[str]:
+    """The words for a node, or for a list of nodes and constants. Docstrings have none.
+
+    `rewrite` gets each node, and returns what to spell in its place.
+    """
+    waiting = [tree]
+    while waiting:
+        part = waiting.pop()
+        if isinstance(part, ast.AST):
+            part = None if _is_docstring(part) else rewrite(part)
+        if isinstance(part, ast.AST):
+            waiting += [".", _fields(part), type(part).__name__]
+        elif isinstance(part, list):
+            waiting += reversed(part)
+        elif part is not None:
+            # `repr` would escape only the characters that this Python does not know.
+            yield hex(part) if type(part) is int else ascii(part)
+
+
+def _is_docstring(node: ast.AST) -> bool:
+    return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+
+
+def _fields(node: ast.AST) -> list[object]:
+    """The fields that newer Pythons add are empty or 0 for source that older ones can run."""
+    if isinstance(node, ast.Constant):
+        return [node.value]
+    if isinstance(node, ast.JoinedStr):
+        return _pieces(node)
+    if isinstance(node, ast.FormattedValue):
+        return [node.value, node.conversion, _pieces(node.format_spec)]
+    found: list[object] = []
+    for name, value in sorted(ast.iter_fields(node)):
+        if value and name not in IGNORED_FIELDS:
+            found.append(name)
+            found += [item or "" for item in value] if isinstance(value, list) else [value]
+    return found
+
+
+def _pieces(node: ast.AST | None) -> list[object]:
+    """An f-string, character by character, because Pythons split its text at different places."""
+    if isinstance(node, ast.JoinedStr):
+        return [_pieces(value) for value in node.values]
+    return [*str(node.value)] if isinstance(node, ast.Constant) else [node]

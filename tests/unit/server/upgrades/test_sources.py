@@ -1,0 +1,201 @@
+"""Which edits of a program make a write handler count as changed, and which do not."""
+
+import ast
+import importlib
+import itertools
+import sys
+
+import pytest
+
+from pyraft_fast._commands import fingerprint, reach
+from pyraft_fast._commands.sources import dependencies
+from pyraft_fast._commands.sources.spelling import spell
+from pyraft_fast._server.upgrades.programs import Functions
+from pyraft_fast.worker.redis_worker import RedisWorker
+
+IMPORTS = "import contextlib, functools, importlib, json, os\nfrom pyraft_fast import raft\n"
+UNRELATED = "\ndef unrelated(): return 777\n"
+ADD = "def add(*_): return 100\n"
+REGISTRY = "STEPS = {}\ndef step(f): STEPS[f.__name__] = f; return f\n"
+FEE = """
+def fee(percent):
+    def decorate(function):
+        @functools.wraps(function)
+        def wrapper(*args): return function(*args) - percent
+        return wrapper
+    return decorate
+"""
+FACTORY = "def make(fee):\n def run(node, words): return fee\n return run\n"
+BANK = (
+    "class Bank:\n def __init__(self, fee): self.fee = fee\n def run(self, *_): return self.fee\n"
+)
+
+
+def handler(top, body="return 1"):
+    return f"{top}\ndef run(node, words): {body}\n"
+
+
+# Each has the modules `jobs`, whose `run` is the handler, `steps` and `plugin`. The edit is of 100.
+FOLLOWED = {
+    "decorator's argument": [handler(f"{FEE}@fee(777)\ndef other(): pass\n@fee(100)")],
+    "helper's decorator": [handler(f"{FEE}@fee(100)\ndef add(): return 1", "return add()")],
+    "inner decorator": [handler(FEE, "\n @fee(100)\n def add(): return 1\n return add()")],
+    "library's decorator": [handler("@functools.lru_cache(100)")],
+    "other module's wrapper": [
+        handler("import steps\n@steps.fee(1)"),
+        FEE.replace("- ", "- 100 * "),
+    ],
+    "wrapped helper": [handler(f"from steps import fee\n@fee(1)\n{ADD}", "return add()"), FEE],
+    "context manager": [handler(f"@contextlib.contextmanager\n{ADD}", "return add()")],
+    "inner import": [handler("", "import steps; return steps.add()"), ADD],
+    "inner from": [handler("", "from steps import add as plus; return plus()"), ADD],
+    "star import": [handler("from steps import *", "return add()"), ADD],
+    "library's name": [handler("", "from math import log100 as log; return log(2)")],
+    "literal": [handler(f"{ADD}STEPS = {{'add': add}}", "return STEPS[words[1]]()")],
+    "condition": [handler("FEE = 1\nif os.getpid() == -100: FEE = 2", "return FEE")],
+    "loop": [handler("for FEE in range(100): pass", "return FEE")],
+    "shadowed global": [handler("fee = 100", "return [fee for fee in words], fee")],
+    "constant getattr": [handler(f"class Job:\n {ADD}", "return getattr(Job(), 'add')()")],
+    "library's hook": [handler(f"class Job(json.JSONEncoder):\n {ADD}", "return Job().encode(1)")],
+    "quoted type": [handler("class A:\n n = 100\nclass B:\n a: 'list[A]'", "return B()")],
+    "node's method": [handler(f"class Mine(raft.RaftNode):\n {ADD}", "return node.add()")],
+    "node's field": [handler("def main():\n n = raft.RaftNode('777')\n n.fee = 100", "node.fee")],
+    "closure's variable": ["def make():\n fee = 100\n return lambda *_: fee\nrun = make()"],
+    "shared logger": [
+        handler("import logging\nlog = logging.getLogger()\nlog.info(777)", "log.info(100)")
+    ],
+}
+BY_STATEMENT = {
+    "factory": [f"{FACTORY}run = make(100)"],
+    "factory's default": [f"{FACTORY.replace('(fee)', '(fee=100)')}run = make()"],
+    "factory in a loop": [f"{FACTORY}for fee in [100]: run = make(fee)"],
+    "factory in a table": [f"{FACTORY}MAKERS = [make]\nrun = MAKERS[0](100)"],
+    "factory's alias": [f"{FACTORY}build = make\nrun = build(100)"],
+    "other module's factory": ["from steps import make as build\nrun = build(100)", FACTORY],
+    "applied decorator": [handler(FEE) + "run = fee(100)(run)"],
+    "partial": ["def pay(fee, *_): return fee\nrun = functools.partial(pay, 100)"],
+    "bound method": [f"{BANK}run = Bank(100).run"],
+    "callable object": [f"{BANK.replace('run', '__call__')}run = Bank(100)"],
+    "changed object": [f"{BANK}bank = Bank(1)\nbank.fee = 100\nrun = bank.run"],
+    "registry": [handler(f"{REGISTRY}@step\n{ADD}", "return STEPS[words[1]]()")],
+    "registered handler": [handler(f"{REGISTRY}@step\n{ADD}@step", "return STEPS[words[1]]()")],
+    "plugin": [handler(REGISTRY, "return STEPS['add']()"), "", f"import jobs\n@jobs.step\n{ADD}"],
+    "item": [handler("FEES = {}\nFEES['a'] = 100", "return FEES['a']")],
+    "item of an alias": [handler("FEES = {}\nfees = FEES\nfees['a'] = 100", "return FEES['a']")],
+    "filled list": [handler("FEES = []\ndef fill(to): to.append(100)\nfill(FEES)", "return FEES")],
+    "global": [handler("def use(fee):\n global FEE\n FEE = fee\nuse(100)", "return FEE")],
+    "patched constant": [handler("FEE = 1", "return FEE"), "", "import jobs\njobs.FEE = 100"],
+    "overload": [
+        handler(f"@functools.singledispatch\ndef f(x): pass\n@f.register(int)\n{ADD}", "f(1)")
+    ],
+    "subclass": [handler(f"class A: pass\nclass B(A):\n {ADD}", "A.__subclasses__()[0]().add()")],
+    "method by name": [handler(f"class Job:\n {ADD}", "return getattr(Job(), words[1])()")],
+}
+BY_MODULE = {
+    "function by name": [handler("import steps", "return getattr(steps, words[1])()"), ADD],
+    "globals": [handler(ADD, "return globals()[words[1]]()")],
+    "generated global": [handler("globals().update(FEE=100)", "return FEE")],
+    "module by name": [handler("", "return importlib.import_module(words[1]).add()"), ADD],
+}
+PROGRAMS = FOLLOWED | BY_STATEMENT | BY_MODULE
+MODULES = ("jobs", "steps", "plugin")
+
+
+@pytest.fixture
+def meaning_of(tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    releases = itertools.count()
+
+    def meaning_of(texts, old="", new="", imports=("plugin",)):
+        folder = tmp_path / str(next(releases))
+        folder.mkdir()
+        for name, text in itertools.zip_longest(MODULES, texts, fillvalue=""):
+            (folder / f"{name}.py").write_text((IMPORTS + text + UNRELATED).replace(old, new))
+        monkeypatch.setattr(sys, "path", [str(folder), *sys.path])
+        try:
+            jobs, *_ = map(importlib.import_module, ["jobs", *imports])
+            worker = RedisWorker()
+            worker.handler["run"] = jobs.run if "write_h" in texts[0] else [jobs.run, "we", 0, 0]
+            return Functions({0: worker}).scan()["run"][0]
+        finally:
+            for name in MODULES:
+                sys.modules.pop(name, None)
+            fingerprint.module_tree.cache_clear()
+            fingerprint._constants.cache_clear()
+            reach._globals_of.cache_clear()
+
+    return meaning_of
+
+
+@pytest.mark.parametrize("style", PROGRAMS)
+def test_an_edit_counts_if_it_may_matter(meaning_of, caplog, style):
+    program = PROGRAMS[style]
+    before = meaning_of(program)
+    assert ("handler 'run' gets code or values" in caplog.text) == (style not in FOLLOWED)
+    assert not before.is_same(meaning_of(program, "100", "200"))
+    harmless = ("\n", " # note\n\n") if style in BY_MODULE else ("777", "888")
+    assert before.is_same(meaning_of(program, *harmless, imports=MODULES))
+
+
+def test_a_stated_version_ends_the_warning_and_the_comparison(meaning_of, caplog):
+    program = [handler(f"{ADD}@raft.version(1)", "return globals()[words[1]]()")]
+    assert meaning_of(program).is_same(meaning_of(program, "100", "200"))
+    assert not caplog.text
+
+
+def test_the_value_of_an_argument_does_not_count(meaning_of, monkeypatch):
+    program = [f"{FACTORY}run = make(os.environ.get('JOBS_FEE'))"]
+    before = meaning_of(program)
+    monkeypatch.setenv("JOBS_FEE", "5")
+    assert meaning_of(program) == before
+
+
+def test_all_files_count_for_a_handler_that_reaches_too_much(meaning_of, monkeypatch):
+    monkeypatch.setattr(dependencies, "PIECES_MAX", 1)
+    program = FOLLOWED["inner import"]
+    assert meaning_of(program) == meaning_of(program) != meaning_of(program, "777", "888")
+
+
+def test_the_order_of_changes_counts(meaning_of):
+    program = [handler("FEES = []\nFEES.append(1); FEES.append(2)", "return FEES[0]")]
+    swapped = meaning_of(program, "1); FEES.append(2", "2); FEES.append(1")
+    assert not swapped.is_same(meaning_of(program))
+
+
+PORTABLE = r'''
+from pathlib import Path
+HEARTS = {"\U0001fa77": b"\xff", **{u"a": 1e100}}
+class Post(Exception):
+    """A docstring."""
+    likes: int = 0
+@raft.write_handler
+@functools.lru_cache(1)
+def run(node, post: raft.Key, heart: str = "\U0001fa77"):
+    match [one for one in post] if False else post:
+        case [1, *rest] | {"a": None, **rest}: return Path(rest[1:, ...])
+    try:
+        with node as a, node: return f"{post!r:>{a}} {{" "b" f"{heart=}{a:}{a:{a}.{a}f}" f""
+    except (KeyError, Post) as error:
+        return lambda *, a, b=HEARTS: error
+'''
+
+
+def test_a_fingerprint_is_the_same_on_every_python_and_in_every_release(meaning_of):
+    assert meaning_of([PORTABLE]).source == 2450060213
+
+
+def test_different_expressions_have_different_words():
+    texts = [
+        "0",
+        "''",
+        "None",
+        "False",
+        "0.0",
+        "'0x0'",
+        "f'{a}'",
+        "f'{a!r}'",
+        "f'{a:b}'",
+        "f'{a}b'",
+    ]
+    texts += ["{**a, b: c}", "{b: a, **c}", "a[1:]", "a[:1]"]
+    assert len({(*spell(ast.parse(f"x = {text}")),) for text in texts}) == len(texts)
