@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import ast
+from collections.abc import Iterator
 from typing import Final
 
-from pyraft_fast._commands.sources.modules import SourceModule, Variable
+from pyraft_fast._commands.sources.modules import Place, SourceModule, Variable
 from pyraft_fast._commands.sources.names import Names
 
 # Other methods of libraries do not count, or all code that shares a logger would be one handler.
@@ -15,6 +16,8 @@ CHANGING_METHODS: Final = frozenset(
         "remove", "reverse", "setdefault", "sort", "update",
     }
 )  # fmt: skip
+# What follows the name of a function or class in a module that may change it. Most only call it.
+AFTER_DEFINITION: Final = r"\.|\s*=| as |, ['\"]"
 
 
 def chain_from(module: SourceModule, node: ast.AST) -> list[ast.AST]:
@@ -56,6 +59,14 @@ def _has_changing_method(module: SourceModule, node: ast.AST) -> bool:
     return any(
         getattr(link, "attr", "") in CHANGING_METHODS for link in chain_from(module, node)[1:]
     )
+
+
+def own_attributes(module: SourceModule, kind: ast.AST) -> Iterator[tuple[str, Place]]:
+    """The statements with which a class changes its objects, by attribute."""
+    for node in ast.walk(kind):
+        match node:
+            case ast.Attribute(ast.Name("self" | "cls"), name) if is_written(module, node):
+                yield name, (module, module.statement(node))
 
 
 def may_change(names: Names, variable: Variable, module: SourceModule, use: ast.AST) -> bool:

@@ -11,7 +11,7 @@ Where a name does not tell the value, all source counts that could have made it:
     an object that is changed in place       every statement that changes it; see `changes`
     `getattr` with a computed name           all members of the counted classes
     `globals()`, or a module as a value      all names of that module
-    `import_module`, `sys.modules`, `eval`   the program's own files
+    `import_module`, `sys.modules`, `eval`   the program's own files, comments included
     more than `PIECES_MAX` definitions       the same
 
 Comments, docstrings, layout, the order of definitions and the names of the program's modules do not
@@ -45,7 +45,7 @@ from pyraft_fast._commands.sources.modules import (
 from pyraft_fast._commands.sources.names import Names, Target
 from pyraft_fast._commands.sources.spelling import spell
 
-PIECES_MAX: Final = 1000  # definitions and statements that are followed from one handler
+PIECES_MAX: Final = 500  # definitions and statements that are followed from one handler
 # A method with another decorator, such as a validator, may run without being named.
 CALLED_BY_NAME: Final = {
     "abstractmethod",
@@ -148,13 +148,16 @@ class Dependencies:
         if any(changes.is_decorator(*use) and self._is_counted(*use) for use in uses):
             return  # it counts already, with its arguments
         self._steps.append(partial(self._add_class, module, node))
+        for kind in self._names.lineage(module, node):
+            if not isinstance(kind, str):
+                self._members += changes.own_attributes(*kind)
         self._searches.append(partial(self._add_calls, module.defined_by(node)))
 
     def add_files(self, module: SourceModule) -> None:
         """Count the files of the program that has this module."""
         if self._is_new("files", module):
             self.guesses.add("all of the program's files")
-            self._checksums.add(sum(other.checksum for other in self._names.files_around(module)))
+            self._checksums.add(self._names.files_checksum(module))
 
     def add_words(self, words: Iterable[str]) -> None:
         """Count some ASCII text."""
@@ -211,15 +214,8 @@ class Dependencies:
                 self._members.append((ast.unparse(member.target), (module, member)))
             else:
                 whole.append(member)
-        for inner in ast.walk(node):
-            match inner:
-                case ast.Attribute(ast.Name("self" | "cls"), name) if changes.is_written(
-                    module, inner
-                ):
-                    if "pyraft_fast" not in bases or not self._is_in_command(module, inner):
-                        self._members.append((name, (module, module.statement(inner))))
-                case ast.keyword("metaclass"):
-                    self._attributes.add("__subclasses__")
+        if any(keyword.arg == "metaclass" for keyword in node.keywords):
+            self._attributes.add("__subclasses__")
         self._classes.append(module.defined_by(node))
         self._add_tree(module, whole)
 
@@ -228,16 +224,10 @@ class Dependencies:
     ) -> bool:
         if method.name.startswith("__") and method.name.endswith("__"):
             return True
-        if self._is_in_command(module, method):
+        if any(self._is_ours(module, one) for one in method.decorator_list):
             return False
         decorators = {ast.unparse(one).rpartition(".")[2] for one in method.decorator_list}
         return bool(decorators - CALLED_BY_NAME)
-
-    def _is_in_command(self, module: SourceModule, node: ast.AST) -> bool:
-        functions = [outer for outer in module.ancestors(node) if isinstance(outer, FUNCTIONS)]
-        return any(
-            self._is_ours(module, one) for outer in functions for one in outer.decorator_list
-        )
 
     def _is_ours(self, module: SourceModule, decorator: ast.AST) -> bool:
         targets = self._names.resolve(module, getattr(decorator, "func", decorator))
@@ -406,7 +396,10 @@ class Dependencies:
         if self._names.is_node(variable) or not self._is_new("changes", variable):
             return
         places: list[Place] = []
-        for module, use in self._names.uses(variable):
+        is_definition = all(isinstance(binding, DEFINITIONS) for binding in variable.bindings)
+        for module, use in self._names.uses(
+            variable, changes.AFTER_DEFINITION if is_definition else ""
+        ):
             if isinstance(parent := module.parents[use], ast.Assign) and parent.value is use:
                 for alias in self._variables(module, parent.targets):
                     self._add_changes(alias)

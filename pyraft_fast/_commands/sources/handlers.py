@@ -6,7 +6,7 @@ import ast
 import contextlib
 import inspect
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 from itertools import chain
 from types import FunctionType, MethodType
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -14,11 +14,11 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from pyraft_fast._commands.fingerprint import bare, definitions, first_line, package, unwrapped
 from pyraft_fast._commands.sources.dependencies import Dependencies, TooMuchSource
 from pyraft_fast._commands.sources.modules import FUNCTIONS, Place, SourceModule
-from pyraft_fast._commands.sources.names import Names
+from pyraft_fast._commands.sources.names import Names, names_of
 from pyraft_fast._commands.sources.spelling import spell
 
 LAYERS_MAX: Final = 100  # wrappers and enclosed functions of one handler
-NamesOf: TypeAlias = Callable[[str], Names]  # by package; handlers share what has been resolved
+ClassPlace: TypeAlias = tuple[SourceModule, ast.ClassDef]
 
 
 class HandlerSource(NamedTuple):
@@ -28,9 +28,7 @@ class HandlerSource(NamedTuple):
     guesses: list[str]
 
 
-def source_of(
-    handler: Callable[..., object], declarations: object, names_of: NamesOf
-) -> HandlerSource:
+def source_of(handler: Callable[..., object], declarations: object) -> HandlerSource:
     """The fingerprint of a handler's source, and of some plain values that describe it."""
     layers = _layers(handler)
     names = names_of(package(getattr([*unwrapped(handler), handler][0], "__module__", None)))
@@ -40,18 +38,29 @@ def source_of(
     owners = [place for layer in layers for place in _classes(names, layer)]
     if not any(places):
         return HandlerSource(0, [])
+    return _count(names, tuple(chain(*places)), tuple(owners), is_wrapped, ascii(declarations))
+
+
+@lru_cache(maxsize=64)  # the nodes of a test cluster have the same handlers
+def _count(
+    names: Names,
+    functions: tuple[Place, ...],
+    owners: tuple[ClassPlace, ...],
+    is_wrapped: bool,
+    declarations: str,
+) -> HandlerSource:
     dependencies = Dependencies(names)
-    dependencies.add_words([ascii(declarations)])
+    dependencies.add_words([declarations])
     try:
-        for module, node in chain(*places):
+        for module, node in functions:
             dependencies.add_function(module, node, is_wrapped)
         for module, kind in owners:
             dependencies.add_owner(module, kind)
         checksum = dependencies.checksum()
     except (TooMuchSource, RecursionError):
         dependencies = Dependencies(names)
-        for module, node in chain(*places):
-            dependencies.add_words([ascii(declarations), *spell(node)])
+        for module, node in functions:
+            dependencies.add_words([declarations, *spell(node)])
             dependencies.add_files(module)
         checksum = dependencies.checksum()
     return HandlerSource(checksum, sorted(dependencies.guesses))
@@ -100,7 +109,7 @@ def _definitions(names: Names, function: FunctionType) -> list[Place]:
     ]
 
 
-def _classes(names: Names, layer: object) -> list[tuple[SourceModule, ast.ClassDef]]:
+def _classes(names: Names, layer: object) -> list[ClassPlace]:
     kind: Any = layer if issubclass(type(layer), type) else type(layer)
     module = names.module(kind.__module__)
     if module is None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import ast
 import inspect
+import re
 import sys
-import zlib
 from collections.abc import Iterator
 from functools import cached_property, lru_cache
 from importlib.machinery import ModuleSpec
@@ -15,9 +15,9 @@ from pkgutil import get_importer
 from typing import Final, NamedTuple, TypeAlias
 
 from pyraft_fast._commands.fingerprint import file_of, parse_source
-from pyraft_fast._commands.sources.spelling import spell
 
 MODULES_MAX: Final = 10_000  # whose source is kept
+IMPORT: Final = re.compile(r"from +[\w.]+|import *\((?:#.*|[^)])*|import (?:\\\n|.)*")
 FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
 DEFINITIONS: Final = (*FUNCTIONS, ast.ClassDef)
 COMPREHENSIONS: Final = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
@@ -50,15 +50,12 @@ class SourceModule:
         self.text = text
 
     @cached_property
-    def checksum(self) -> int:
-        """Covers the whole module. Its tree is not kept, since a program may have thousands."""
-        return zlib.crc32(" ".join(spell(self._parse())).encode())
+    def import_words(self) -> set[str]:
+        """The words in whatever looks like an import. Finding them takes no parsing."""
+        return set(re.findall(r"\w+", " ".join(IMPORT.findall(self.text))))
 
     @cached_property
     def tree(self) -> ast.Module:
-        return self._parse()
-
-    def _parse(self) -> ast.Module:
         try:
             return parse_source(self.text)
         except (SyntaxError, ValueError, RecursionError):

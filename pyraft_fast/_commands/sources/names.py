@@ -7,8 +7,9 @@ import contextlib
 import os
 import re
 import sys
+import zlib
 from collections.abc import Iterator
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import islice
 from pathlib import Path
 from pkgutil import iter_modules
@@ -32,16 +33,13 @@ Target: TypeAlias = Variable | SourceModule | str
 
 
 class Names:
-    """The names of the program in package `home`, which may be installed like a library.
-
-    It remembers its answers, so make a new one when the program may have imported more.
-    """
+    """The names of the program in package `home`, which may be installed like a library."""
 
     def __init__(self, home: str) -> None:
         self._home = home
         self._modules: dict[str, SourceModule | None] = {}
         self._resolved: dict[ast.AST, list[Target]] = {}
-        self._uses: dict[Variable, list[Place]] = {}
+        self._uses: dict[tuple[Variable, str], list[Place]] = {}
 
     def module(self, name: str) -> SourceModule | None:
         """A module of the program, or None for any other."""
@@ -70,11 +68,13 @@ class Names:
         modules = [found for name in names if (found := self.module(name))]
         return sorted(modules, key=lambda module: module.path)  # nodes may import in another order
 
-    def files_around(self, module: SourceModule) -> Iterator[SourceModule]:
-        """The modules in the outermost package of a module, or else in and below its folder."""
+    def files_checksum(self, module: SourceModule) -> int:
+        """Covers the outermost package of a module, or else the files in and below its folder.
+
+        Their text counts as it is, because parsing a large program takes many seconds.
+        """
         root = Path(module.path).absolute().parents[module.package.count(".")]
-        for path in islice(_python_files(root), FILES_MAX):
-            yield load("", path)
+        return _files_checksum(root)
 
     def resolve(self, module: SourceModule, node: ast.AST) -> list[Target]:
         """What a name such as `FEE` or `rates.FEE` may stand for. Other expressions give []."""
@@ -136,33 +136,41 @@ class Names:
         variable = Variable(holder, holder.tree, name)
         return self.origins(variable, passed) or [self.module(f"{holder.name}.{name}") or variable]
 
-    def uses(self, variable: Variable) -> list[Place]:
-        """The expressions that stand for a variable, in whichever module."""
-        if variable not in self._uses:
-            self._uses[variable] = [
+    def uses(self, variable: Variable, after: str = "") -> list[Place]:
+        """The expressions that stand for a variable, in whichever module.
+
+        It may skip the modules in which the pattern `after` never follows the name.
+        """
+        if (variable, after) not in self._uses:
+            self._uses[variable, after] = [
                 (module, node)
-                for module in self._importers(variable)
+                for module in self._importers(variable, after)
                 for node in module.mentions.get(variable.name, ())
                 if variable in self.resolve(module, node)
             ]
-        return self._uses[variable]
+        return self._uses[variable, after]
 
-    def _importers(self, variable: Variable) -> list[SourceModule]:
+    def _importers(self, variable: Variable, after: str) -> list[SourceModule]:
         """The modules whose text could name a variable. The others need not be parsed."""
         found = [variable.module]
         if variable.scope is not variable.module.tree:
             return found
-        others = [
-            one for one in self.imported if variable.name in one.text or "import *" in one.text
-        ]
+        mention = re.compile(rf"{variable.name}\b({after})")
         for holder in found:  # it grows, because a module can pass a name on
             if variable in self.origins(Variable(holder, holder.tree, variable.name)):
-                word = holder.name.rpartition(".")[2]
-                for other in others:
-                    may_import = word in other.text or other.package.startswith(holder.name)
-                    if may_import and other not in found:
+                for other in self._possible_importers(holder):
+                    may_pass_on = other.name == other.package or "import *" in other.text
+                    if (may_pass_on or mention.search(other.text)) and other not in found:
                         found.append(other)
         return found
+
+    def _possible_importers(self, module: SourceModule) -> list[SourceModule]:
+        word = module.name.rpartition(".")[2]
+        return [
+            other
+            for other in self.imported
+            if word in other.import_words or other.package.startswith(module.name)
+        ]
 
     def lineage(self, module: SourceModule, node: ast.AST) -> list[Place | str]:
         """The definitions that an expression names, and all their base classes."""
@@ -192,6 +200,8 @@ class Names:
         """Whether a variable holds a `RaftNode`."""
         module = variable.module
         for binding in variable.bindings:
+            if (hint := getattr(binding, "annotation", None)) and self.makes_node(module, hint):
+                return True
             match module.parents[binding]:
                 case ast.Assign(value=call) | ast.AnnAssign(value=call) | ast.withitem(call):
                     if isinstance(call, ast.Call) and self.makes_node(module, call.func):
@@ -227,6 +237,22 @@ class Names:
     @cached_property
     def _node_makers(self) -> list[SourceModule]:
         return [one for one in self.imported if any(name in one.text for name in NODE_MAKERS)]
+
+
+def names_of(home: str) -> Names:
+    """The names of a program. Handlers share what it has resolved, until the next import."""
+    return _names_of(home, tuple(map(id, sys.modules.copy().values())))
+
+
+@lru_cache(maxsize=4)
+def _names_of(home: str, module_ids: tuple[int, ...]) -> Names:
+    return Names(home)
+
+
+@lru_cache(maxsize=16)
+def _files_checksum(root: Path) -> int:
+    paths = islice(_python_files(root), FILES_MAX)
+    return sum(zlib.crc32(load("", path).text.encode()) for path in paths)
 
 
 def _python_files(root: Path) -> Iterator[str]:

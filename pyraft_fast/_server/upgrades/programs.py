@@ -6,15 +6,13 @@ A handler that is replaced at run time is kept, because the log may still need i
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import cache
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.handlers.key_layouts import layout_of
 from pyraft_fast._commands.handlers.signatures import HandlerSignature
 from pyraft_fast._commands.reach import reach_of
-from pyraft_fast._commands.sources.handlers import NamesOf, source_of
-from pyraft_fast._commands.sources.names import Names
+from pyraft_fast._commands.sources.handlers import source_of
 from pyraft_fast._commands.spec import WRITE, CommandSpec, declared, spec_for
 from pyraft_fast._commands.state.agreement import Meaning, key_of
 from pyraft_fast._loggers import get_logger
@@ -77,12 +75,10 @@ def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
     return Meaning(version, code, is_stated, reach)
 
 
-def _offer_of(
-    spec: CommandSpec, function: Function, version: int, is_stated: bool, names_of: NamesOf
-) -> Meaning:
+def _offer_of(spec: CommandSpec, function: Function, version: int, is_stated: bool) -> Meaning:
     meaning = meaning_of(function, version, is_stated)
     if not (spec.machine or is_stated):
-        source = source_of(declared(function).adapts or function, _declarations(function), names_of)
+        source = source_of(declared(function).adapts or function, _declarations(function))
         meaning = meaning._replace(source=source.checksum)
         if source.guesses:
             logger.warning(
@@ -119,26 +115,25 @@ class Functions:
         A removed handler is no longer offered, but can still run log entries.
         """
         offers: dict[str, tuple[Meaning, ...]] = {}
-        names_of = cache(Names)
         for offset, worker in list(self._worker_map.items()):
             for spec in worker.table.own_specs():
                 if spec.logged:
                     key = key_of(offset, spec.name)
-                    offers[key] = self._take(key, spec, names_of)
+                    offers[key] = self._take(key, spec)
         return offers
 
-    def _take(self, key: str, spec: CommandSpec, names_of: NamesOf) -> tuple[Meaning, ...]:
+    def _take(self, key: str, spec: CommandSpec) -> tuple[Meaning, ...]:
         function = spec.function
         known = self._known.setdefault(key, [])
         if known and known[0][1] is function:
             return tuple(meaning for meaning, _ in known)
         stated = declared(function).stated
         if stated is None:
-            now = [(_offer_of(spec, function, 1, False, names_of), function)]
+            now = [(_offer_of(spec, function, 1, False), function)]
         else:
             functions = {**stated.earlier, stated.number: function}
             now = [
-                (_offer_of(spec, functions[number], number, True, names_of), functions[number])
+                (_offer_of(spec, functions[number], number, True), functions[number])
                 for number in sorted(functions, reverse=True)
             ]
         before = [pair for pair in known if pair[0] not in dict(now)]

@@ -26,7 +26,7 @@ def node(tmp_path: Path) -> Iterator[RaftNode]:
 
 
 def run(node: RaftNode, handler: Callable[[], Any], name: str = "try", flags: str = "we") -> Any:
-    node.worker.handler[name] = [lambda node, words: handler(), flags, 0, 0]
+    node.worker.handler[name] = [raft.version(1)(lambda node, words: handler()), flags, 0, 0]
     return node.request(name)
 
 

@@ -37,6 +37,8 @@ def handler(top, body="return 1"):
 
 # Each has the modules `jobs`, whose `run` is the handler, `steps` and `plugin`. The edit is of 100.
 FOLLOWED = {
+    "record": [handler("class A:\n n = 100\n def unused(self): self.n = 777", "return A().n")],
+    "factory's default": [f"{FACTORY.replace('(fee)', '(fee=100)')}run = make()"],
     "decorator's argument": [handler(f"{FEE}@fee(777)\ndef other(): pass\n@fee(100)")],
     "helper's decorator": [handler(f"{FEE}@fee(100)\ndef add(): return 1", "return add()")],
     "inner decorator": [handler(FEE, "\n @fee(100)\n def add(): return 1\n return add()")],
@@ -67,7 +69,6 @@ FOLLOWED = {
 }
 BY_STATEMENT = {
     "factory": [f"{FACTORY}run = make(100)"],
-    "factory's default": [f"{FACTORY.replace('(fee)', '(fee=100)')}run = make()"],
     "factory in a loop": [f"{FACTORY}for fee in [100]: run = make(fee)"],
     "factory in a table": [f"{FACTORY}MAKERS = [make]\nrun = MAKERS[0](100)"],
     "factory's alias": [f"{FACTORY}build = make\nrun = build(100)"],
@@ -133,7 +134,7 @@ def test_an_edit_counts_if_it_may_matter(meaning_of, caplog, style):
     before = meaning_of(program)
     assert ("handler 'run' gets code or values" in caplog.text) == (style not in FOLLOWED)
     assert not before.is_same(meaning_of(program, "100", "200"))
-    harmless = ("\n", " # note\n\n") if style in BY_MODULE else ("777", "888")
+    harmless = ("\n", "\r\n") if style in BY_MODULE else ("777", "888")
     assert before.is_same(meaning_of(program, *harmless, imports=MODULES))
 
 
