@@ -31,6 +31,8 @@ cdef class FullCheck:
             replace_enums(data, key, None)
 
     cdef u64 visit(self, object value, int depth) except? 0:
+        if is_common(<PyObject*> value) and PyUnicode_GET_LENGTH(value) < BYTES_PER_VALUE:
+            return walk(value, WHOLE)
         cdef int kind = nature(value)
         if kind == HOLDER:
             return self.visit_container(value, depth)

@@ -11,6 +11,7 @@ cdef enum:
     FEW = 8  # entries
     SMALL = 64
     RECORD_VALUES_MAX = 4096  # at all depths; such a container takes microseconds to check in full
+    RECORD_LENGTH_MAX = 1024  # of each list or dict in it, so that a long one is known at once
     NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
     PLACES_MAX = 1 << 17  # shared containers visited before we assume a cycle
     UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
@@ -34,8 +35,8 @@ cdef class StoredContainers:
     entries, we descend only into the newest one and those that the command's words name. One that
     has grown by an eighth, as after `update`, is checked in full, which costs no more than growing.
 
-    Whatever that leaves out is surveyed next, if the container has at most RECORD_VALUES_MAX
-    values. `_commands.state.full_checks` covers larger ones, and what the digest leaves out.
+    Whatever that leaves out is surveyed next, if the container is no larger than a record.
+    `_commands.state.full_checks` covers larger ones, and what the digest leaves out.
     """
 
     cdef dict placed  # key -> whether its container is new, and needs a full check
@@ -285,7 +286,7 @@ cdef class StoredContainers:
         cdef PyObject* value = PyDict_GetItemWithError(data, key)
         if value == NULL or nature(<object> value) != HOLDER:  # a packed value needs no check
             return ""
-        cdef Survey found = survey(<object> value, RECORD_VALUES_MAX)
+        cdef Survey found = survey(<object> value, RECORD_VALUES_MAX, RECORD_LENGTH_MAX)
         reason = ""
         if found.has_unstorable and found.values_left >= 0:
             reason = self.checker.strip_unstorable(key, <object> value)

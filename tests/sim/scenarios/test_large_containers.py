@@ -25,8 +25,8 @@ class Rank(enum.IntEnum):
 
 @raft.callers_database
 def fill(node, words):
-    node.data["orders"] = {f"order:{number}": {"state": "new"} for number in range(2500)}
-    node.data["flat"] = {f"order:{number}": "new" for number in range(5000)}
+    node.data["orders"] = {f"order:{number}": {"state": "new"} for number in range(1100)}
+    node.data["flat"] = {f"order:{number}": "new" for number in range(1100)}
 
 
 @raft.callers_database
@@ -178,7 +178,7 @@ def test_a_container_beyond_the_limit_is_named_in_the_log(cluster, monkeypatch):
 
 
 def test_checks_keep_to_their_share_of_the_time(cluster, monkeypatch):
-    monkeypatch.setattr(check_scheduler, "VALUES_PER_SECOND", 1250)
+    monkeypatch.setattr(check_scheduler, "VALUES_PER_SECOND", 550)
     for _ in range(2):
         began = cluster.now
         cluster.client().call("put", 250, "enum")

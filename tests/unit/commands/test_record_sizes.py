@@ -10,7 +10,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.types import LongList, RedisList
 from tests.unit.commands.fake_node import at_level, reloaded
 
-SIZES = [3, 8, 9, 64, 65, 1000, 2048]
+SIZES = [3, 8, 9, 64, 65, 1000, 1024]
 SHAPES = [list, tuple, RedisList, LongList, lambda parts: dict(enumerate(parts))]
 
 
@@ -64,7 +64,7 @@ def test_a_record_is_checked_in_full_at_once(node, make, size):
     ],
 )
 def test_the_full_check_separates_a_large_container(node, make, words, database, key, caplog):
-    at = fill(node, make, 2049)
+    at = fill(node, make, 1025)
     share(node, at)
     node.run(*words.split())
     store = node.store.databases.enter(database)
