@@ -197,4 +197,7 @@ async def ask_any(
             return await ask(address, op, args, seconds, auth)
         except Unreachable as error:
             last = error
-    raise last
+    try:
+        raise last
+    finally:
+        del last  # its traceback has this frame

@@ -153,8 +153,11 @@ class PeerLink:
                     return True
             except (Unreachable, ProtocolError) as error:
                 trouble = error
-        if trouble is not None:
-            raise trouble
+        try:
+            if trouble is not None:
+                raise trouble
+        finally:
+            trouble = None  # its traceback has this frame, and cycles are rarely collected here
         return False
 
     async def _call(self, client_address: Address) -> bool:

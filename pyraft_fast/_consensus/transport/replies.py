@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import cached_property
 
 from pyraft_fast._native._wire import Frame, FrameReader
 from pyraft_fast.errors import ProtocolError
@@ -11,8 +12,10 @@ from pyraft_fast.errors import ProtocolError
 class ReplyProtocol(asyncio.BufferedProtocol):
     """Passes each complete frame to `on_frame`, and any ProtocolError to `fail`."""
 
-    def __init__(self) -> None:
-        self._reader = FrameReader()
+    @cached_property
+    def _reader(self) -> FrameReader:
+        """Made at the first reply. A failed dial's traceback would keep its buffer alive."""
+        return FrameReader()
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._reader.get_buffer()
