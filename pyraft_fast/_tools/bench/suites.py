@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from pyraft_fast._tools.bench import experiments, snapshot_memory, workloads
+from pyraft_fast._tools.bench import churn, experiments, snapshot_memory, workloads
 from pyraft_fast._tools.bench.generator import Run, time_calls
 from pyraft_fast._tools.bench.processes import CpuMeter
 from pyraft_fast._tools.bench.protocols import LOOPBACK, NUMBER, TIMEOUT_SECONDS
@@ -211,6 +211,7 @@ SUITES: Final[dict[str, Callable[[Session], None]]] = {
     "program": _program,
     "idle": lambda session: session.each(USUAL, experiments.idle),
     "million": lambda session: session.each(USUAL, experiments.many_keys),
+    "sessions": lambda session: session.each(USUAL, churn.sessions),
     "models": lambda session: session.each(["shop-1"], experiments.models),
     "failover": lambda session: session.each(["ours-3"], experiments.failover),
     "start": lambda session: session.each(ONE_NODE, experiments.start),
