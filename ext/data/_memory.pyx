@@ -8,11 +8,11 @@ key's own. A full bucket drops its least valuable record, and that key then coun
 from pyraft_fast._native._system import give_back_memory
 
 from cpython.dict cimport PyDict_Check, PyDict_Contains, PyDict_Keys, PyDict_Size
+from cpython.mem cimport PyMem_Calloc, PyMem_Free
 from cpython.object cimport PyObject_Hash
 from cpython.ref cimport PyObject
 from cpython.unicode cimport PyUnicode_CheckExact
 from libc.stdint cimport uint32_t, uint64_t
-from libc.stdlib cimport calloc, free
 
 
 cdef extern from "arenas.h":
@@ -29,8 +29,12 @@ cdef extern from "arenas.h":
     bint arenas_watch()
     usage arenas_usage(size_t most)
     bint arenas_release(size_t most)
+
+
+cdef extern from "heap_usage.h":
+    bint heap_watch()
+    size_t heap_used_bytes()
     usage heap_usage()
-    bint heap_is_counted()
 
 
 cdef extern from "dict_layout.h":
@@ -50,14 +54,14 @@ cdef enum:
     COUNT_FACTOR = 10
 
 dict_layout_check()
-cdef bint _is_counted = arenas_watch() and heap_is_counted()
+cdef bint _is_counted = arenas_watch() and heap_watch()
 
 
 def allocated_bytes():
     """The memory in use according to the allocators, or None if they cannot tell."""
     if not _is_counted:
         return None
-    return arenas_usage(POOLS_SAMPLED).used_bytes + heap_usage().used_bytes
+    return arenas_usage(POOLS_SAMPLED).used_bytes + heap_used_bytes()
 
 
 def free_bytes():
@@ -121,7 +125,7 @@ cdef class Uses:
 
     def __cinit__(self, bint counts, uint32_t now, uint64_t seed):
         self._size = PLACES_FIRST
-        self._places = <Record*> calloc(self._size, sizeof(Record))
+        self._places = <Record*> PyMem_Calloc(self._size, sizeof(Record))
         if self._places == NULL:
             raise MemoryError
         self._rng = Rng(seed)
@@ -129,7 +133,7 @@ cdef class Uses:
         self.now = self.began = now
 
     def __dealloc__(self):
-        free(self._places)
+        PyMem_Free(self._places)
 
     @property
     def places(self):
@@ -145,7 +149,7 @@ cdef class Uses:
             size *= 2
         if size == old_size:
             return
-        places = <Record*> calloc(size, sizeof(Record))
+        places = <Record*> PyMem_Calloc(size, sizeof(Record))
         if places == NULL:
             return  # carry on with fewer records
         self._places = places
@@ -153,7 +157,7 @@ cdef class Uses:
         for at in range(old_size):
             if old[at].tag:
                 self._claim(old[at].tag).value = old[at].value
-        free(old)
+        PyMem_Free(old)
 
     cdef Record* _bucket(self, uint32_t tag) noexcept:
         return self._places + ((<uint64_t> tag * WAYS) & <uint64_t> (self._size - 1))

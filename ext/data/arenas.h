@@ -15,10 +15,6 @@
 #include <stdint.h>
 #include <sys/mman.h>
 #include <unistd.h>
-#ifdef __GLIBC__
-#include <dlfcn.h>
-#include <malloc.h>
-#endif
 
 #define ARENA_BYTES ((size_t) 1 << 20)
 #define POOL_BYTES ((size_t) 1 << 14)
@@ -169,40 +165,6 @@ static int arenas_release(size_t most) {
     if (is_done) at = 0;
     arenas_give();
     return is_done;
-}
-
-#ifdef __GLIBC__
-/* What `mallinfo2` returns, which glibc has since 2.33; the older `mallinfo` counts up to 4 GB. */
-typedef struct {
-    size_t first[4], mapped_bytes, others[2], used_bytes, free_bytes, last;
-} heap_info;
-#endif
-
-/* The usage of malloc, which holds the larger objects. Unknown figures are 0. */
-static usage heap_usage(void) {
-    usage sum = {0, 0};
-#ifdef __GLIBC__
-    heap_info (*read_info)(void);
-    *(void **) &read_info = dlsym(RTLD_DEFAULT, "mallinfo2");
-    if (read_info != NULL) {
-        heap_info info = read_info();
-        return (usage) {info.used_bytes + info.mapped_bytes, info.free_bytes};
-    }
-#pragma GCC diagnostic push
-#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
-    sum.free_bytes = (unsigned int) mallinfo().fordblks;
-#pragma GCC diagnostic pop
-#endif
-    return sum;
-}
-
-/* Whether `heap_usage` sees Python's allocations. With another malloc preloaded it may not. */
-static int heap_is_counted(void) {
-    size_t size = 64 * ARENA_BYTES, before = heap_usage().used_bytes;
-    void *block = PyMem_RawMalloc(size); /* never touched, so it takes no memory */
-    int is_counted = heap_usage().used_bytes >= before + size / 2;
-    PyMem_RawFree(block);
-    return is_counted;
 }
 
 #endif

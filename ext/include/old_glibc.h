@@ -9,6 +9,7 @@
 #include <Python.h>
 
 #if defined(__GLIBC__) && defined(__x86_64__) && defined(__LP64__)
+__asm__(".symver dladdr, dladdr@GLIBC_2.2.5");
 __asm__(".symver dlerror, dlerror@GLIBC_2.2.5");
 __asm__(".symver dlopen, dlopen@GLIBC_2.2.5");
 __asm__(".symver dlsym, dlsym@GLIBC_2.2.5");
