@@ -72,6 +72,7 @@ HOT = {
     "_index", "runner", "engine", "script_run", "scripts", "store", "strings", "words",
     "_watch", "query", "transactions", "propose", "calls", "arguments", "executor", "results",
     "_msgpack", "_raw_text", "_cython", "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
+    "_deadlines",
 }  # fmt: skip
 
 

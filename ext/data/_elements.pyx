@@ -296,11 +296,11 @@ cdef class HashOrder:
             sort(shelf)
             for at in range(first_from(shelf, <uint64_t> start << HASH_BITS), shelf.count):
                 hashed = shelf.items[at] >> HASH_BITS
-                if len(found) >= count and hashed != last:
-                    return hashed, found
                 key = dict_key_at(<PyObject*> data, <uint32_t> shelf.items[at])
                 if key == NULL:
                     continue
+                if len(found) >= count and hashed != last:  # so no cursor depends on a deleted key
+                    return hashed, found
                 if is_plain(key) and hash_of_text(key) != hashed:
                     self.clear()
                     return None

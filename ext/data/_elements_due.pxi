@@ -1,12 +1,11 @@
-# Counts or leaves out expired keys in one pass over all deadlines. Included by _elements.pyx.
+# Counts or leaves out expired keys. Included by _elements.pyx.
 
 cdef extern from "dict_ahead.h":
     enum: AHEAD_MAX
     void dict_ahead(PyObject* data, PyObject** keys, PyObject** found, int count, bint replaced)
-    void dict_pass_ahead(PyObject* data, Py_ssize_t place)
 
 
-cdef Py_ssize_t count_present(object data, list keys) except -1:
+cdef Py_ssize_t count_few_present(object data, list keys) except -1:
     """How many of at most AHEAD_MAX keys are in `data`. Their cache misses overlap."""
     cdef PyObject* texts[AHEAD_MAX]
     cdef PyObject* found[AHEAD_MAX]
@@ -22,50 +21,19 @@ cdef Py_ssize_t count_present(object data, list keys) except -1:
     return present
 
 
-cdef bint skip_to(object data, Py_ssize_t* place, PyObject* wanted) noexcept:
-    """Move `place` past a key of `data`. If it is not ahead, set `place` to -1 and return False."""
-    cdef PyObject* key
-    while place[0] >= 0 and PyDict_Next(data, place, &key, NULL):
-        dict_pass_ahead(<PyObject*> data, place[0])
-        if key == wanted or (
-            PyUnicode_CheckExact(key) and PyUnicode_CheckExact(wanted) and is_text(key, wanted)
-        ):
-            return True
-    place[0] = -1
-    return False
-
-
-def count_between(object data, object deadlines, low, high, /):
-    """How many keys of `data` have a deadline from `low` to `high`, inclusive.
-
-    Keys that were loaded together are in the same order in both dicts. While that holds, we walk
-    the two side by side, which is several times faster than looking each key up.
-    """
-    cdef PyObject* key
-    cdef PyObject* deadline
-    cdef Py_ssize_t place = 0, data_place = 0, count = 0
-    cdef list keys = []
+def count_present(object data, list keys not None, /):
+    """How many of these keys are in `data`."""
+    cdef Py_ssize_t start, count = 0
     need_dict(data)
-    need_dict(deadlines)
-    while PyDict_Next(deadlines, &place, &key, &deadline):
-        dict_pass_ahead(<PyObject*> deadlines, place)
-        name, due = <object> key, <object> deadline
-        if not low <= due <= high:
-            continue
-        if skip_to(data, &data_place, <PyObject*> name):
-            count += 1
-        else:
-            keys.append(name)
-            if len(keys) == AHEAD_MAX:
-                count += count_present(data, keys)
-                keys = []
-    return count + count_present(data, keys)
+    for start in range(0, len(keys), AHEAD_MAX):
+        count += count_few_present(data, keys[start : start + AHEAD_MAX])
+    return count
 
 
 def without_due(object fields, object deadlines, now_ms, /):
     """A plain copy of a dict, without the keys whose deadline is `now_ms` or earlier.
 
-    As in `count_between`, a key that comes next in both dicts needs no lookup.
+    A key that comes next in both dicts needs no lookup.
     """
     cdef PyObject* key
     cdef PyObject* value

@@ -17,7 +17,6 @@
 #endif
 
 #define AHEAD_MAX 16        /* keys at a time; more would be evicted from L1 before use */
-#define AHEAD_PASS 32       /* entries by which prefetching leads a pass over a dict */
 #define AHEAD_PROBES 3      /* slots tried for a key */
 #define AHEAD_LINE 64       /* the size of a cache line */
 #define AHEAD_KEY 79        /* the last byte read to compare a key of up to 32 characters */
@@ -100,23 +99,7 @@ static void dict_ahead(PyObject *dict, PyObject **keys, PyObject **found, int co
     }
 }
 
-/* For a pass that has reached `place`: prefetch the key and value of an entry further on.
- * Unless it is inlined, GCC drops the call as having no effect. */
-static inline __attribute__((always_inline)) void dict_pass_ahead(PyObject *dict, Py_ssize_t place) {
-    const dict_table *table = dict_table_of(dict);
-    if (dict_is_whole(dict) && place + AHEAD_PASS < table->nentries) {
-        PyObject *const *entry = dict_entry(table, place + AHEAD_PASS);
-        __builtin_prefetch(entry[0]);
-        __builtin_prefetch((const void *) ((uintptr_t) entry[0] + AHEAD_LINE));
-        __builtin_prefetch(entry[1]);
-    }
-}
-
 #else
-
-static inline void dict_pass_ahead(PyObject *dict, Py_ssize_t place) {
-    (void) dict, (void) place;
-}
 
 static void dict_ahead(PyObject *dict, PyObject **keys, PyObject **found, int count, int replaced) {
     (void) dict, (void) keys, (void) found, (void) count, (void) replaced;

@@ -3,8 +3,9 @@
  * CPython resizes a table in one go, reading every key's hash and touching every new page. On
  * the way to ten million keys that happens at 5.6 million, and takes 1.3 s. We fill the new
  * table's index ahead of time, a few positions per step, while the dict keeps using the old one.
- * The final step only copies the entries, which takes 50 ms for ten million keys. Entries keep
- * their positions, including gaps, so the order is preserved and iterators stay valid.
+ * The final step only copies the entries, which takes 50 ms for ten million keys. They keep their
+ * order, and the gaps of deleted keys are closed. So keys that come and go need no larger table.
+ * Until that step, the first word of each new entry holds its position in the old table.
  *
  * The dict's owner must report each removed key, and cancel the growth if the dict may have
  * changed its table. Nothing happens unless `dict_growth_check` has passed. */
@@ -17,6 +18,7 @@
 typedef struct {
     void *table;       /* the new table, or NULL */
     const void *from;  /* the old table */
+    size_t bytes;      /* of the new table */
     size_t cleared;    /* bytes of its index that are ready */
     Py_ssize_t place;  /* the first entry that is not indexed yet */
 } dict_growth;
@@ -81,27 +83,38 @@ static void dict_growth_end(dict_growth *growth) {
     memset(growth, 0, sizeof *growth);
 }
 
-/* Whether the dict will soon need a larger table. One that is half gaps is left to CPython, which
- * closes them. */
-static int dict_growth_is_due(PyObject *dict, Py_ssize_t keys_min) {
-    Py_ssize_t used = ((PyDictObject *) dict)->ma_used;
+static inline Py_ssize_t growth_capacity(int log2) {
+    return ((Py_ssize_t) 2 << log2) / 3;
+}
+
+/* Whether the dict will soon need another table. Small ones are left to CPython. */
+static int dict_growth_is_due(PyObject *dict) {
     const dict_table *table = dict_table_of(dict);
     int log2;
-    if (used < keys_min || !dict_is_whole(dict)) return 0;
+    if (!dict_is_whole(dict)) return 0;
     log2 = growth_log2(table);
-    return log2 >= GROWTH_LOG2_MIN && log2 < GROWTH_LOG2_MAX && 2 * used >= table->nentries
-        && table->usable < (table->usable + table->nentries) / 8;
+    return log2 >= GROWTH_LOG2_MIN && log2 < GROWTH_LOG2_MAX && table->usable < growth_capacity(log2) / 32;
+}
+
+/* The size of the next table, of which an eighth is to be free. It is at least half the old size,
+ * so it also holds all keys that the old table can still take. */
+static int growth_next_log2(PyObject *dict) {
+    int log2 = growth_log2(dict_table_of(dict)) - 1;
+    while (log2 < GROWTH_LOG2_MIN || PyDict_GET_SIZE(dict) > growth_capacity(log2) / 8 * 7) log2++;
+    return log2;
 }
 
 static void dict_growth_begin(dict_growth *growth, PyObject *dict) {
     const dict_table *from = dict_table_of(dict);
-    int log2 = growth_log2(from) + 1, words = dict_entry_words(from);
+    int log2 = growth_next_log2(dict), words = dict_entry_words(from);
     size_t size = (size_t) 1 << log2;
-    dict_table *table = growth_malloc(
-        offsetof(dict_table, index) + (size << GROWTH_INDEX_LOG2) + (size * 2 / 3) * words * sizeof(void *));
+    size_t bytes = offsetof(dict_table, index) + (size << GROWTH_INDEX_LOG2)
+        + (size_t) growth_capacity(log2) * words * sizeof(void *);
+    dict_table *table = growth_malloc(bytes);
     if (!table) return; /* CPython will report it when the dict is full */
     *table = *from;
     table->refcnt = 1;
+    table->nentries = 0;
 #if PY_VERSION_HEX >= 0x030B0000
     table->log2_size = (uint8_t) log2;
     table->log2_index_bytes = (uint8_t) (log2 + GROWTH_INDEX_LOG2);
@@ -111,6 +124,7 @@ static void dict_growth_begin(dict_growth *growth, PyObject *dict) {
 #endif
     growth->table = table;
     growth->from = from;
+    growth->bytes = bytes;
 }
 
 /* Index the entries from `growth->place` to `end`. */
@@ -118,11 +132,12 @@ static void growth_index(dict_growth *growth, Py_ssize_t end) {
     const dict_table *from = growth->from;
     dict_table *table = growth->table;
     int log2 = growth_log2(table), words = dict_entry_words(from);
-    PyObject **entries = growth_entries(from, log2 - 1);
+    PyObject **entries = growth_entries(from, growth_log2(from));
+    PyObject **sources = growth_entries(table, log2);
     size_t mask = ((size_t) 1 << log2) - 1;
     int32_t *index = (int32_t *) table->index;
-    Py_ssize_t place = growth->place, next, first;
-    for (first = place; place < end; place = next) {
+    Py_ssize_t place = growth->place, next;
+    for (; place < end; place = next) {
         next = end - place < GROWTH_ABREAST ? end : place + GROWTH_ABREAST;
         for (Py_ssize_t at = place; words == 2 && at < next; at++)
             __builtin_prefetch(entries[words * at]);
@@ -136,25 +151,27 @@ static void growth_index(dict_growth *growth, Py_ssize_t end) {
                 rest >>= 5;
                 slot = mask & (slot * 5 + rest + 1);
             }
-            index[slot] = (int32_t) at;
+            index[slot] = (int32_t) table->nentries;
+            sources[words * table->nentries++] = (PyObject *) at;
         }
     }
-    /* The real copy happens at the end. This one just faults the pages in. */
-    memcpy(growth_entries(table, log2) + words * first, entries + words * first,
-           (size_t) (end - first) * words * sizeof(void *));
     growth->place = end;
 }
 
 static void growth_finish(dict_growth *growth, PyObject *dict) {
     dict_table *from = (dict_table *) growth->from, *table = growth->table;
     int log2 = growth_log2(table), words = dict_entry_words(from);
-    memcpy(growth_entries(table, log2), growth_entries(from, log2 - 1),
-           (size_t) from->nentries * words * sizeof(void *));
+    PyObject **old = growth_entries(from, growth_log2(from)), **entry = growth_entries(table, log2);
+    for (Py_ssize_t left = table->nentries; left > 0; left--, entry += words) {
+        PyObject **source = old + words * (Py_ssize_t) entry[0];
+        entry[0] = source[0];
+        entry[1] = source[1];
+        entry[words - 1] = source[words - 1];
+    }
 #if PY_VERSION_HEX < 0x030B0000
     table->lookup = from->lookup; /* it changes with removed keys and non-str keys */
 #endif
-    table->nentries = from->nentries;
-    table->usable = (Py_ssize_t) (((size_t) 1 << log2) * 2 / 3) - from->nentries;
+    table->usable = growth_capacity(log2) - table->nentries;
     ((PyDictObject *) dict)->ma_keys = (PyDictKeysObject *) table;
     growth_free(from); /* the new table has taken over its references */
     memset(growth, 0, sizeof *growth);
@@ -181,12 +198,16 @@ static void dict_growth_removed(dict_growth *growth, Py_hash_t hash) {
     const dict_table *from = growth->from;
     dict_table *table = growth->table;
     int log2 = growth_log2(table), words = dict_entry_words(from);
-    PyObject **entries = growth_entries(from, log2 - 1);
+    PyObject **entries = growth_entries(from, growth_log2(from));
+    PyObject **sources = growth_entries(table, log2);
     size_t mask = ((size_t) 1 << log2) - 1, rest = (size_t) hash, slot = rest & mask;
     int32_t *index = (int32_t *) table->index;
     if (!growth->place) return;
     while (index[slot] != -1) {
-        if (index[slot] >= 0 && !entries[words * index[slot] + words - 2]) index[slot] = GROWTH_GONE;
+        if (index[slot] >= 0) {
+            Py_ssize_t source = (Py_ssize_t) sources[(Py_ssize_t) words * index[slot]];
+            if (!entries[words * source + words - 2]) index[slot] = GROWTH_GONE;
+        }
         rest >>= 5;
         slot = mask & (slot * 5 + rest + 1);
     }
@@ -200,8 +221,8 @@ static int dict_swap(PyObject *one, PyObject *other) {
     return 0;
 }
 static void dict_growth_end(dict_growth *growth) { (void) growth; }
-static int dict_growth_is_due(PyObject *dict, Py_ssize_t keys_min) {
-    (void) dict, (void) keys_min;
+static int dict_growth_is_due(PyObject *dict) {
+    (void) dict;
     return 0;
 }
 static void dict_growth_begin(dict_growth *growth, PyObject *dict) { (void) growth, (void) dict; }

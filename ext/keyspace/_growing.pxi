@@ -1,30 +1,28 @@
-# A dict that grows its table incrementally, before Python would do it at once (dict_growth.h).
+# A dict that replaces its table in steps, before Python would do it at once (dict_growth.h).
 #
-# For example, a node is loaded with ten million keys. At 4.9 million, the table is 7/8 full. From
-# then on, each log entry that adds 100 keys also indexes 3,200 positions for the next table. At 5.1
-# million keys, the new table replaces the old one.
+# For example, a node is loaded with ten million keys. At 5.42 million, the table is 31/32 full.
+# From then on, each new key also indexes 64 positions for the next table. At 5.51 million keys, the
+# new table replaces the old one. As in any dict, only a new key can change the others' positions.
 
 cdef extern from "dict_growth.h":
     ctypedef struct dict_growth:
         void* table
         const void* from_table "from"
+        size_t bytes
     const void* dict_table_id(object data) noexcept
     Py_ssize_t dict_places(object data) noexcept
+    Py_ssize_t PyDict_GET_SIZE(object data) noexcept
     bint dict_growth_check() noexcept
     bint dict_swap(object one, object other) noexcept
-    bint dict_growth_is_due(object data, Py_ssize_t keys_min) noexcept
+    bint dict_growth_is_due(object data) noexcept
     void dict_growth_begin(dict_growth* growth, object data) noexcept
     void dict_growth_step(dict_growth* growth, object data, Py_ssize_t steps) noexcept
     void dict_growth_removed(dict_growth* growth, Py_hash_t removed) noexcept
     void dict_growth_end(dict_growth* growth) noexcept
 
 cdef enum:
-    GROWN_MIN = 1 << 18  # keys; Python resizes a smaller table in about 30 ms
-    STEPS_MIN = 1024  # at a time
-    STEPS = 32  # for each new key
-    STEPS_MAX = 100_000  # some milliseconds
-
-GROWN_KEYS_MIN = GROWN_MIN
+    KEYS_PER_STEP = 64
+    POSITIONS_PER_STEP = 64 * KEYS_PER_STEP
 
 layout_holds = dict_growth_check()
 
@@ -33,8 +31,9 @@ cdef class GrowingDict(dict):
     """Call `stay` before changing this dict by any means other than `put` and `drop`."""
 
     cdef dict_growth growth
-    cdef Py_ssize_t places  # positions in use at the last step
-    cdef Py_ssize_t gaps  # how many of those are deleted keys
+    cdef size_t added  # keys, ever
+    cdef Py_ssize_t gaps  # the positions of deleted keys that `growth` knows of
+    cdef readonly size_t generation  # changes whenever a position may have got another key
 
     def __dealloc__(self):
         dict_growth_end(&self.growth)
@@ -43,10 +42,21 @@ cdef class GrowingDict(dict):
         """Set a key. A subclass of str becomes plain, as it does in a snapshot."""
         if type(key) is not str and isinstance(key, str):
             key = str.__str__(key)
+        cdef const void* table = dict_table_id(self)
+        cdef Py_ssize_t size = PyDict_GET_SIZE(self)
         PyDict_SetItem(self, key, value)
-        if self.growth.table is not NULL and self.growth.from_table != dict_table_id(self):
-            dict_growth_end(&self.growth)  # Python was quicker
+        if table != dict_table_id(self):
+            self.stay()  # Python has replaced it
+        elif PyDict_GET_SIZE(self) > size:
+            self.added += 1
+            if self.added % KEYS_PER_STEP == 0:
+                self.grow()
         return 0
+
+    @property
+    def growth_bytes(self):
+        """The size of the next table, while that is being built."""
+        return self.growth.bytes
 
     cdef inline int drop(self, object key) except -1:
         """Remove a key. Raises KeyError."""
@@ -58,6 +68,7 @@ cdef class GrowingDict(dict):
 
     cdef int stay(self) except -1:
         """Give up the next table, if one is being made."""
+        self.generation += 1
         dict_growth_end(&self.growth)
         return 0
 
@@ -76,24 +87,17 @@ cdef class GrowingDict(dict):
     cdef inline Py_ssize_t count_gaps(self) noexcept:
         return dict_places(self) - PyDict_Size(self)
 
-    def grow(self, Py_ssize_t keys_min=GROWN_MIN, /):
-        """Take a step towards a larger table if this one is nearly full.
-
-        Call this regularly, while nothing else is using the dict.
-        """
-        cdef Py_ssize_t places, new
-        if PyDict_Size(self) < keys_min:
-            return
+    cdef int grow(self) except -1:
+        """Take a step towards the next table if this one is nearly full."""
         if self.growth.table is not NULL and (
             self.growth.from_table != dict_table_id(self) or self.gaps != self.count_gaps()
         ):
             self.stay()  # a program has called methods of `dict` itself
-        if self.growth.table is NULL:
-            if not dict_growth_is_due(self, keys_min):
-                return
+        if self.growth.table is NULL and dict_growth_is_due(self):
             dict_growth_begin(&self.growth, self)
-            self.places, self.gaps = dict_places(self), self.count_gaps()
+            self.gaps = self.count_gaps()
         if self.growth.table is not NULL:
-            places = dict_places(self)
-            new, self.places = places - self.places, places
-            dict_growth_step(&self.growth, self, min(STEPS_MIN + STEPS * max(new, 0), STEPS_MAX))
+            dict_growth_step(&self.growth, self, POSITIONS_PER_STEP)
+            if self.growth.table is NULL:
+                self.generation += 1
+        return 0

@@ -57,6 +57,7 @@ from cpython.unicode cimport (
 )
 from libc.string cimport memcpy, memmove, memset, strlen
 
+from pyraft_fast._native._deadlines cimport DeadlineTable
 from pyraft_fast._native._raw_text cimport (
     NO_DEPTH,
     RAW_BYTES_MIN,
@@ -95,6 +96,7 @@ cdef class Keyspace(GrowingDict)
 
 include "_keyspace_slots.pxi"
 include "_keyspace_storable.pxi"
+include "_keyspace_deadlines.pxi"
 include "_keyspace_packed.pxi"
 include "_keyspace_strings.pxi"
 include "_keyspace_views.pxi"
@@ -105,6 +107,7 @@ include "_keyspace_answers.pxi"
 include "_keyspace_writing.pxi"
 include "_keyspace_enums.pxi"
 include "_keyspace_full_check.pxi"
+include "_keyspace_freeing.pxi"
 
 
 @cython.final
@@ -116,6 +119,7 @@ cdef class KeyTracker:
 
     cdef readonly bint is_digesting
     cdef public bint is_behind  # more keys have expired than the last entry removed
+    cdef object expiring  # the store, while a handler's use of a key must first expire that key
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.handed`
     cdef unsigned long owner  # the only thread that may change the data, or 0
@@ -223,7 +227,7 @@ cdef class KeyTracker:
         self.thread = PyThread_get_thread_ident()
         self.is_digesting = True
 
-    def end(self, str name, Keyspace data, Keyspace deadlines, /):
+    def end(self, str name, Keyspace data, Deadlines deadlines, /):
         """The digest of a command: its name and what it changed since `begin`."""
         cdef u64 total = 0
         cdef u64 now
@@ -296,6 +300,42 @@ cdef class KeyTracker:
         finally:
             self.checks_values, self.touched_keys = checks_values, touched_keys
             self.guard.is_on = is_guarded
+
+    cdef inline int use_key(self, object key) except -1:
+        """A key is about to be read or changed."""
+        self.guard.read(key)
+        if self.expiring is not None:
+            self.expire(key)
+        return 0
+
+    cdef int use_all_keys(self) except -1:
+        self.guard.walk()
+        return self.expire(_nothing)
+
+    def expire_key(self, key, /):
+        """Call this before a handler reads or changes the deadline of a key."""
+        self.expire(key)
+
+    def expire_all(self, /):
+        """The same for all keys. Raises CrossSlot in a group."""
+        self.use_all_keys()
+
+    cdef int expire(self, object key) except -1:
+        """Remove a key, or all keys, if they have expired. That is no change by the handler."""
+        if self.expiring is None or not (self.keeping() and self.is_behind):
+            return 0
+        cdef dict touched_keys = self.touched_keys
+        cdef bint is_read_only = self.is_read_only  # all nodes run a read inside a write
+        self.checks_values, self.touched_keys, self.is_read_only = False, None, False
+        try:
+            if key is _nothing:
+                self.expiring.catch_up()
+            else:
+                self.expiring.remove_if_due(key)
+        finally:
+            self.checks_values, self.touched_keys = True, touched_keys
+            self.is_read_only = is_read_only
+        return 0
 
     def has_lent(self, key, /):
         """Whether the running handler has fetched or assigned the container at this key."""
@@ -421,18 +461,18 @@ cdef class KeyTracker:
         PyDict_Clear(self.written)
         PyDict_Clear(self.fetched)
 
-    cdef int clearing(self, Keyspace data) except -1:
+    cdef int clearing(self, object keys) except -1:
         """All keys are about to go. Every waiting client looks again."""
         if self.asked is not None:
             self.hits.update(dict.fromkeys(self.asked))
         watcher = self.watcher  # it may end its watch meanwhile
         if watcher is not None:
             for key in list(self.watched):
-                if PyDict_Contains(data, key):
+                if PyDict_Contains(keys, key) if PyDict_Check(keys) else key in keys:
                     watcher.touched(key)
         return 0
 
-    cdef int exchange(self, Keyspace mine, Keyspace others) except -1:
+    cdef int exchange(self, object mine, object others) except -1:
         """Record that all keys are about to be replaced."""
         if self.noting():
             self.clearing(mine)
@@ -540,11 +580,10 @@ cdef str shown(object key):
     return f"{str(key)[:SHOWN_MAX]!r}"
 
 
-cdef u64 state(object key, Keyspace data, Keyspace deadlines) except? 0:
+cdef u64 state(object key, Keyspace data, Deadlines deadlines) except? 0:
     """The digest of a key's current value, or its absence, and its deadline."""
-    cdef PyObject* found = PyDict_GetItemWithError(deadlines, key)
-    cdef u64 due = 2 if found is NULL else checked(<object>found)
-    found = PyDict_GetItemWithError(data, key)
+    cdef u64 due = deadlines.digest_of(key)
+    cdef PyObject* found = PyDict_GetItemWithError(data, key)
     if found is NULL:
         return mixed(1, due)
     return mixed(stored_digest(<object> found, data.tracker.digests_bytes, 0), due)
@@ -559,7 +598,7 @@ cdef class Keyspace(GrowingDict):
     """
 
     cdef KeyTracker tracker
-    cdef Keyspace deadlines  # deadlines of its keys, if it has some
+    cdef Deadlines deadlines  # deadlines of its keys, if it has some
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
     cdef object warm  # their keys, oldest first
     cdef Py_ssize_t scanned  # the work of views; see SCANNED_MAX
@@ -577,17 +616,12 @@ cdef class Keyspace(GrowingDict):
     def __init__(self, KeyTracker tracker=None, /):
         """Keyspaces that share `tracker` are tracked together."""
 
-    def link_deadlines(self, Keyspace deadlines, /):
+    def link_deadlines(self, Deadlines deadlines, /):
         """Drop a key's deadline whenever a program's handler replaces or removes its value."""
         self.deadlines = deadlines
 
     cdef int clear_deadline(self, object key) except -1:
-        if self.deadlines is not None and PyDict_Size(self.deadlines) and PyDict_Contains(
-            self.deadlines, key
-        ):
-            del self.deadlines[key]
-            return True
-        return False
+        return self.deadlines is not None and self.deadlines.discard(key)
 
     cdef int drop_expiry(self, object key) except -1:
         """Remove the deadline of a key that a handler assigns, and note that for a warning."""
@@ -732,7 +766,7 @@ cdef class Keyspace(GrowingDict):
 
     def pairs(self, /):
         """All keys and values, for reading only."""
-        self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         return [
             (key, thawed(value) if is_packed(<PyObject*> value) else value)
             for key, value in dict.items(self)
@@ -765,30 +799,29 @@ cdef class Keyspace(GrowingDict):
     # The dict interface
 
     def __contains__(self, key, /):
-        self.tracker.guard.read(key)
+        self.tracker.use_key(key)
         return PyDict_Contains(self, key)
 
     def __len__(self):
-        if self.deadlines is not None:  # setting a deadline counts the others
-            self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         return PyDict_Size(self)
 
     def __iter__(self):
         """Iterate over the keys. Overriding this makes `dict(keyspace)` use `__getitem__`."""
-        self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         if self.tracker.is_stranger():
             return remaining_keys(self, list(dict.keys(self)))
         return dict.__iter__(self)
 
     def __reversed__(self):
-        self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         if self.tracker.is_stranger():
             return remaining_keys(self, list(_dict_reversed(self)))
         return _dict_reversed(self)
 
     def keys(self, /):
         """As `dict.keys`."""
-        self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         return LiveKeys(self) if self.tracker.is_stranger() else dict.keys(self)
 
     def __eq__(self, other, /):
@@ -854,7 +887,7 @@ cdef class Keyspace(GrowingDict):
         return given
 
     def __getitem__(self, key, /):
-        self.tracker.guard.read(key)
+        self.tracker.use_key(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             raise KeyError(key)
@@ -864,7 +897,7 @@ cdef class Keyspace(GrowingDict):
 
     def get(self, key, default=None, /):
         """As `dict.get`."""
-        self.tracker.guard.read(key)
+        self.tracker.use_key(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             return default
@@ -902,6 +935,8 @@ cdef class Keyspace(GrowingDict):
         cdef KeyTracker tracker = self.tracker
         cdef PyObject* found
         tracker.check_change(key)
+        if tracker.expiring is not None:
+            tracker.expire(key)
         if not tracker.noting():
             if is_narrow(<PyObject*> value):
                 self.put(key, value)
@@ -934,6 +969,7 @@ cdef class Keyspace(GrowingDict):
 
     def __delitem__(self, key, /):
         self.tracker.check_change(key)
+        self.tracker.expire(key)
         self.drop(key)
         if self.tracker.keeping():
             self.clear_deadline(key)
@@ -942,7 +978,7 @@ cdef class Keyspace(GrowingDict):
 
     def pop(self, key, default=_nothing, /):
         """As `dict.pop`."""
-        self.tracker.guard.read(key)
+        self.tracker.use_key(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             if default is _nothing:
@@ -962,7 +998,7 @@ cdef class Keyspace(GrowingDict):
 
     def popitem(self, /):
         """As `dict.popitem`."""
-        self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         self.tracker.check_change("popitem")
         self.stay()  # the entry's position may be reused
         item = dict.popitem(self)
@@ -977,6 +1013,7 @@ cdef class Keyspace(GrowingDict):
 
     def setdefault(self, key, default=None, /):
         """As `dict.setdefault`."""
+        self.tracker.expire(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             self[key] = default
@@ -1006,21 +1043,28 @@ cdef class Keyspace(GrowingDict):
 
     def clear(self, /):
         """As `dict.clear`."""
-        self.tracker.guard.walk()
+        self.take_all()
+
+    def take_all(self, /):
+        """Remove all keys. Returns them as a dict, which the caller may free in steps."""
+        cdef Keyspace taken = Keyspace()
+        self.tracker.use_all_keys()
         self.tracker.check_change("clear")
         if self.tracker.noting():
             self.tracker.clearing(self)
         self.stay()
-        dict.clear(self)
+        if not dict_swap(self, taken):
+            dict.clear(self)
         self.warm.clear()
         if self.tracker.keeping() and self.deadlines is not None:
-            self.deadlines.clear()
+            self.deadlines.take_all()
         if self.tracker.noting():
             self.tracker.clear()
+        return taken
 
     def exchange(self, Keyspace other not None, /):
         """Swap contents with another keyspace, in constant time."""
-        self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         if self.tracker.refusing() or other.tracker.refusing():
             self.tracker.refuse("exchange")
         self.tracker.exchange(self, other)
@@ -1028,12 +1072,11 @@ cdef class Keyspace(GrowingDict):
         self.swap(other)
         self.warm, other.warm = other.warm, self.warm
         self.exposed, other.exposed = other.exposed, self.exposed
-        if self.deadlines is not None:
-            self.tracker.stored.exchange(other.tracker.stored)
+        self.tracker.stored.exchange(other.tracker.stored)
 
     def values(self, /):
         """As `dict.values`."""
-        self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         if self.tracker.is_sealed():
             return {key: self[key] for key in self}.values()
         if self.tracker.noting():
@@ -1042,7 +1085,7 @@ cdef class Keyspace(GrowingDict):
 
     def items(self, /):
         """As `dict.items`."""
-        self.tracker.guard.walk()
+        self.tracker.use_all_keys()
         if self.tracker.is_sealed():
             return {key: self[key] for key in self}.items()
         if self.tracker.noting():
@@ -1083,9 +1126,9 @@ cdef class DigestedRow:
     cdef object run
     cdef KeyTracker tracker
     cdef Keyspace data
-    cdef Keyspace deadlines
+    cdef Deadlines deadlines
 
-    def __init__(self, row, KeyTracker tracker, Keyspace data, Keyspace deadlines, /):
+    def __init__(self, row, KeyTracker tracker, Keyspace data, Deadlines deadlines, /):
         self.name = row.name
         self.failure = row.failure
         self.stats = row.stats

@@ -137,11 +137,11 @@ cdef class OutcomeHandler:
 
 
 cdef u64 changed_keys(
-    dict touched, StoredContainers stored, Keyspace data, Keyspace deadlines
+    dict touched, StoredContainers stored, Keyspace data, Deadlines deadlines
 ) except? 0:
     """The digest of what a plain handler has changed; see `KeyTracker.touched_keys`."""
     cdef u64 total = 0
-    cdef u64 now, due
+    cdef u64 now
     cdef PyObject* found
     for key, before in touched.items():
         found = PyDict_GetItemWithError(data, key)
@@ -152,9 +152,7 @@ cdef u64 changed_keys(
         else:
             now = in_place_digest(<object> found, stored)
         if before is True or before is False or now != <u64> before:
-            found = PyDict_GetItemWithError(deadlines, key) if PyDict_Size(deadlines) else NULL
-            due = 2 if found is NULL else checked(<object> found)
-            total += mixed(checked(key), mixed(now, due))
+            total += mixed(checked(key), mixed(now, deadlines.digest_of(key)))
     return total
 
 

@@ -8,13 +8,14 @@ cdef extern from "Python.h":
     PyTypeObject PyDict_Type, PyList_Type, PyTuple_Type
     Py_ssize_t refs_of "Py_REFCNT"(PyObject* value)
     PyTypeObject* kind_of "Py_TYPE"(PyObject* value)
-    bint PyObject_GC_IsTracked(object value)
     int Py_EnterRecursiveCall(const char* where) except * # any value but 0 is an error
     void Py_LeaveRecursiveCall()
 
 cdef extern from "escaped_utf8.h":
     bytes escaped_encode(object text)
     bint escaped_round_trips(object text)
+
+include "collector.pxi"
 
 cdef enum:  # what a value is
     WRONG  # cannot be stored
@@ -117,8 +118,6 @@ cdef bint has_holder(object held) except -1:
     cdef PyObject* item
     cdef Py_ssize_t at = 0
     if PyDict_Check(held):
-        if not PyObject_GC_IsTracked(held):  # a dict of only strings and numbers is untracked
-            return False
         while PyDict_Next(held, &at, &key, &item):
             if not is_fixed(item):
                 return True

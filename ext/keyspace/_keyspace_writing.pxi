@@ -184,6 +184,8 @@ cdef class StoredContainers:
             if refs_of(<PyObject*> one) > holders or has_lifetimes(one):
                 self.places += 1
                 self.is_shared |= type(one) is not tuple or has_holder(one)
+            elif self.checker is not None:
+                hide_from_collector(one)
             if not self.fits(one, depth + 1, whole):
                 return False
         return True
@@ -366,7 +368,7 @@ cdef class WriteHandler:
     cdef KeyTracker tracker
     cdef Outcome outcome
     cdef Keyspace data
-    cdef Keyspace deadlines
+    cdef Deadlines deadlines
     cdef bint has_warned  # of its answer
 
     def __init__(self, run, store, checker, /):
@@ -381,7 +383,8 @@ cdef class WriteHandler:
         if tracker.checks_values:  # inside another handler
             return self.run(node, words)
         if tracker.is_behind:
-            self.store.catch_up()
+            self.store.prepare_for_handler()
+            tracker.expiring = self.store
         stored.words, stored.checker = words, self.checker
         tracker.thread = PyThread_get_thread_ident()
         tracker.checks_values = True
@@ -412,7 +415,7 @@ cdef class WriteHandler:
         cdef StoredContainers stored = self.tracker.stored
         cdef dict touched = self.tracker.touched_keys
         cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
-        self.tracker.touched_keys = self.tracker.calls = None
+        self.tracker.touched_keys = self.tracker.calls = self.tracker.expiring = None
         if self.tracker.dropped_expiries is not None:
             self.check_expiries()
         refusal = None
@@ -442,7 +445,7 @@ cdef class WriteHandler:
     cdef int check_expiries(self) except -1:
         """Warn if an assignment has removed a deadline, and the handler has set no new one."""
         for key in self.tracker.dropped_expiries:
-            if PyDict_Contains(self.data, key) and not PyDict_Contains(self.deadlines, key):
+            if PyDict_Contains(self.data, key) and not self.deadlines.has(key):
                 self.checker.warn_of_dropped_expiry()
                 break
         return 0

@@ -124,7 +124,7 @@ def packb(value, /):
         drop(&out)
 
 
-def unpackb(buffer, int raw_depth=NO_DEPTH, /):
+def unpackb(buffer, int raw_depth=NO_DEPTH, bint is_stored=False, /):
     """Decode the single value that fills `buffer`.
 
     Raises ProtocolError, with the offset, for truncated or trailing bytes, nesting deeper than
@@ -141,6 +141,7 @@ def unpackb(buffer, int raw_depth=NO_DEPTH, /):
         source.size = view.len
         source.at = source.owed = 0
         source.raw_depth = raw_depth
+        source.is_stored = is_stored
         value = take(&source, 0)
         if source.at != source.size:
             raise ProtocolError(f"{source.size - source.at} bytes behind the value")

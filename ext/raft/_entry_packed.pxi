@@ -37,6 +37,7 @@ def unpacked(value, int raw_depth=NO_DEPTH, /):
     source.size = held.size
     source.at = source.owed = 0
     source.raw_depth = raw_depth
+    source.is_stored = False
     return held.code, take(&source, 0)
 
 

@@ -3,7 +3,7 @@
 
 @cython.final
 cdef class StepDecoder:
-    """`unpackb` in steps, so that the caller can do other work during a large value.
+    """Decodes a snapshot's value in steps, so that the caller can do other work meanwhile.
 
     Only a top-level list or dict is split. Any other value is decoded at once.
     """
@@ -22,6 +22,7 @@ cdef class StepDecoder:
         self.source.size = self.view.len
         self.source.at = self.source.owed = self.left = 0
         self.source.raw_depth = raw_depth
+        self.source.is_stored = True
 
     def __init__(self, buffer, int raw_depth=NO_DEPTH, /):
         """Start decoding the single value that fills `buffer`. Raises ProtocolError."""

@@ -17,6 +17,15 @@ cdef struct In:
     Py_ssize_t owed  # values that open containers still expect
     int raw_depth  # long texts inside this many containers stay raw; see _raw_text.pyx
     bint has_raw  # set when one does
+    bint is_stored  # the value comes from a snapshot, and will stay in memory
+
+include "collector.pxi"
+
+cdef enum:
+    SHARED_TEXTS = 4096
+    SHARED_WAYS = 4  # so that common texts with one hash do not keep replacing each other
+
+cdef list _shared_texts = [None] * SHARED_TEXTS  # by hash
 
 
 cdef object ends_early(Py_ssize_t at):
@@ -38,6 +47,24 @@ cdef inline object take_text(In* source, Py_ssize_t size, Py_ssize_t lead_at):
     cdef const unsigned char* data = source.data + source.at
     source.at += size
     return word_text(<const char*> data, size)
+
+
+cdef inline object take_short_text(In* source, Py_ssize_t size, int depth, Py_ssize_t lead_at):
+    text = take_text(source, size, lead_at)
+    return shared_text(text) if source.is_stored and depth else text
+
+
+cdef object shared_text(object text):
+    """The records that a handler builds share the texts in its code. So do those that we load."""
+    cdef size_t slot = <size_t> hash(text) * SHARED_WAYS % SHARED_TEXTS
+    cdef size_t at
+    for at in range(slot, slot + SHARED_WAYS):
+        if _shared_texts[at] == text:
+            return _shared_texts[at]
+    for at in range(slot + SHARED_WAYS - 1, slot, -1):
+        _shared_texts[at] = _shared_texts[at - 1]
+    _shared_texts[slot] = text
+    return text
 
 
 cdef object take_long_text(In* source, Py_ssize_t size, int depth, Py_ssize_t lead_at):
@@ -116,6 +143,8 @@ cdef list take_list(In* source, Py_ssize_t count, int depth, Py_ssize_t lead_at)
         item = take(source, depth + 1)
         Py_INCREF(item)
         PyList_SET_ITEM(items, number, item)
+    if source.is_stored:
+        hide_from_collector(items)
     return items
 
 
@@ -126,6 +155,8 @@ cdef dict take_dict(In* source, Py_ssize_t count, int depth, Py_ssize_t lead_at)
     open_container(source, 2 * count, depth, lead_at)
     for _ in range(count):
         take_entry(source, entries, depth)
+    if source.is_stored:
+        hide_from_collector(entries)
     return entries
 
 
@@ -165,7 +196,7 @@ cdef object take(In* source, int depth):
     lead = source.data[lead_at]
     source.at = lead_at + 1
     if 0xA0 <= lead <= 0xBF:
-        return take_text(source, lead & 0x1F, lead_at)
+        return take_short_text(source, lead & 0x1F, depth, lead_at)
     if lead < 0x80:
         return lead
     if lead >= 0xE0:
@@ -175,7 +206,7 @@ cdef object take(In* source, int depth):
     if lead < 0xA0:
         return take_list(source, lead & 0x0F, depth, lead_at)
     if lead == 0xD9:
-        return take_text(source, take_length(source, 1, lead_at), lead_at)
+        return take_short_text(source, take_length(source, 1, lead_at), depth, lead_at)
     return take_wide(source, lead, depth, lead_at)
 
 

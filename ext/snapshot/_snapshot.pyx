@@ -31,6 +31,7 @@ from cpython.unicode cimport PyUnicode_Check, PyUnicode_GET_LENGTH
 from libc.stdint cimport intptr_t, uint32_t
 from libc.string cimport memcpy, memmove
 
+from pyraft_fast._native._deadlines cimport DeadlineTable
 from pyraft_fast._native._ranks cimport count_ranks, visit_ranks
 
 from pyraft_fast._native._entry import Packed, unpackb
@@ -114,38 +115,35 @@ cdef class StoreEncoder:
         except CommandError as error:
             refuse_key(key, error)
 
-    def add_table(self, data, deadlines, freeze, /):
+    def add_table(self, data, DeadlineTable deadlines not None, freeze, /):
         """Add the entries of `data`, and then the deadlines that have no entry.
 
         `freeze(key, value)` returns the type code and plain form of an unusual value.
         """
         cdef PyObject* key
         cdef PyObject* value
-        cdef PyObject* deadline
         cdef Py_ssize_t place = 0, deadlines_used = 0
-        if not (PyDict_Check(data) and PyDict_Check(deadlines)):
-            raise TypeError("data and deadlines must be dicts")
+        cdef size_t number
+        if not PyDict_Check(data):
+            raise TypeError("data must be a dict")
         cdef Py_ssize_t size = PyDict_Size(data)
 
         while dict_next(<PyObject*> data, &place, &key, &value):
-            deadline = find(<PyObject*> deadlines, key)
-            if deadline == NULL:
-                deadline = Py_None
-            else:
-                deadlines_used += 1
-            if not self.add_stored(key, value, deadline):
-                held_key, held_deadline = <object> key, <object> deadline
+            deadline = deadlines.lookup(key) if deadlines.arrays.count else None
+            deadlines_used += deadline is not None
+            if not self.add_stored(key, value, <PyObject*> deadline):
+                held_key = <object> key
                 code, plain = freeze(held_key, <object> value)
-                self.add_item(held_key, code, plain, held_deadline)
+                self.add_item(held_key, code, plain, deadline)
             if PyDict_Size(data) != size:
                 raise RuntimeError("dictionary changed size during iteration")
 
-        if deadlines_used == PyDict_Size(deadlines):
+        if deadlines_used == len(deadlines):
             return
-        place = 0
-        while dict_next(<PyObject*> deadlines, &place, &key, &deadline):
+        for number in range(deadlines.arrays.count):
+            key = deadlines.arrays.entries[number].key
             if find(<PyObject*> data, key) == NULL:
-                self.add_item(<object> key, ABSENT, None, <object> deadline)
+                self.add_item(<object> key, ABSENT, None, deadlines.deadline_at(number))
 
     def finish(self):
         """Emit the last chunk."""

@@ -1,6 +1,8 @@
 from collections.abc import Callable
 from typing import Any, final
 
+from pyraft_fast._native._deadlines import DeadlineTable
+
 def learn_layouts(
     *,
     short_list: object,
@@ -24,7 +26,7 @@ class StoreEncoder:
     def add_table(
         self,
         data: dict[Any, Any],
-        deadlines: dict[Any, int],
+        deadlines: DeadlineTable,
         freeze: Callable[[Any, Any], tuple[int, Any]],
         /,
     ) -> None: ...

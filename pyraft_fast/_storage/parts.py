@@ -76,7 +76,7 @@ class PartJoiner:
                 key, code, packed, deadline_ms = item
                 if len(packed) <= STEP_BYTES:
                     key = hashable(key) if type(key) is list else key
-                    value = unpackb(packed, self._raw_depths.get(code, NO_DEPTH))
+                    value = unpackb(packed, self._raw_depths.get(code, NO_DEPTH), True)
                     yield Item(key, code, value, deadline_ms)
                     continue
                 whole = hashable(key), code, packed, deadline_ms

@@ -132,16 +132,6 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
         },
         "they work on the whole connection, so a protocol would repeat all its fields",
     ),
-    "_commands.state.store": (
-        {
-            "_commands.state.databases",
-            "_commands.state.field_expiry",
-            "_commands.state.repairs",
-            "_commands.state.scans",
-        },
-        "they are parts of a store that use most of it, and stores can reach each other",
-    ),
-    "_commands.state.databases": ({"_commands.state.repairs"}, "it uses whole stores too"),
 }
 
 

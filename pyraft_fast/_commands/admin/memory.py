@@ -11,7 +11,7 @@ from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.footprint import POOLS_PER_SECOND, table_bytes
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import Stream
+from pyraft_fast._commands.types import SortedSet, Stream
 from pyraft_fast._commands.words import (
     Words,
     integer,
@@ -98,6 +98,8 @@ def _bytes_of(value: Any, samples: int) -> int:
         return own
     if isinstance(value, dict):
         parts = [sys.getsizeof(k) + _bytes_of(v, 1) for k, v in islice(value.items(), samples)]
+    elif isinstance(value, SortedSet):  # whose iterator begins with a copy
+        parts = [sys.getsizeof(member) for member in value.members(0, min(size, samples))]
     elif isinstance(value, Stream):
         entries = value.behind(0, samples)
         parts = [sys.getsizeof(entry) + sum(map(sys.getsizeof, entry)) for entry in entries]

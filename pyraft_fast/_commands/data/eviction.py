@@ -8,9 +8,10 @@ were in one.
 
 from __future__ import annotations
 
+from collections.abc import Sized
 from itertools import repeat
 from random import Random
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
@@ -62,8 +63,8 @@ class Policy(NamedTuple):
         which, _, how = name.partition("-")
         return cls(which.upper(), how)
 
-    def keys(self, store: Store) -> dict[Any, Any]:
-        """A dict whose keys are the candidates for eviction."""
+    def keys(self, store: Store) -> Sized:
+        """The table whose keys are the candidates for eviction."""
         return store.data if self.which == ALL else store.deadlines
 
     def choose(
@@ -99,8 +100,10 @@ class Policy(NamedTuple):
         remainder = rng.randrange(total)
         for store in stores:
             share, remainder = divmod(size * len(self.keys(store)) + remainder, total)
-            if share:
-                sampled[store] = sample(self.keys(store), share, Rng(rng.getrandbits(63)))
+            if share and self.which == ALL:
+                sampled[store] = sample(store.data, share, Rng(rng.getrandbits(63)))
+            elif share:
+                sampled[store] = store.deadlines.sample(share, rng.random)
         return sampled
 
     def _scores(self, store: Store, keys: list[str], uses: Uses | None) -> list[int]:

@@ -67,6 +67,10 @@ def _name_of(kind: type | None) -> str:
     is_use=False,
     events=events.deleted,
 )
+def do_unlink(context: Context, words: Words) -> int:
+    return sum(context.store.unlink(key) for key in words[1:])
+
+
 @COMMANDS.write(
     "DEL key ...",
     "1.0.0",
@@ -293,9 +297,10 @@ def do_swapdb(context: Context, words: Words) -> bool:
     return True
 
 
-def _check_flush(words: Words) -> None:
+def _is_async(words: Words) -> bool:
     if len(words) > 2 or (len(words) == 2 and option(words[1]) not in ("SYNC", "ASYNC")):
         raise syntax_error()
+    return option(words[-1]) == "ASYNC"
 
 
 @COMMANDS.write(
@@ -309,8 +314,7 @@ def _check_flush(words: Words) -> None:
     keyspace="flush",
 )
 def do_flushdb(context: Context, words: Words) -> bool:
-    _check_flush(words)
-    context.store.flush()
+    context.store.flush(_is_async(words))
     return True
 
 
@@ -325,8 +329,7 @@ def do_flushdb(context: Context, words: Words) -> bool:
     keyspace="flush",
 )
 def do_flushall(context: Context, words: Words) -> bool:
-    _check_flush(words)
-    context.store.databases.flush()
+    context.store.databases.flush(_is_async(words))
     return True
 
 

@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._commands.data.costs import string_bytes
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.scans import HASHES, Scans, repeatable_page, whole_order
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import SortedSet, Stream
@@ -36,12 +37,14 @@ SAMPLES: Final = 5
 class ScriptScans(Scans):
     """The cursors of one script in one database. They work outside of the script, too.
 
-    A script walks its own copy of the names, which it takes on its first call and whenever it
-    starts over. `steps` is what the last call spent on that.
+    SCAN uses the database's index. In a collection, a script walks its own copy of the names, which
+    it takes on its first call and whenever it starts over. `steps` is what the last call spent on
+    that.
     """
 
     def __init__(self, store: Store) -> None:
         super().__init__(store)
+        self._shared = store.scans
         self._copies: dict[Any, tuple[dict[Any, None], HashOrder]] = {}
         self.steps = 0
 
@@ -53,6 +56,11 @@ class ScriptScans(Scans):
             return handler(context, words)
         finally:
             context.store.scans = shared
+
+    def keys(self, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
+        if self._store.level < rules.INDEXED_SCANS:
+            return super().keys(cursor, count)
+        return self._shared.repeatable_keys(cursor, count)
 
     def _step(
         self, name: Any, source: dict[Any, Any], cursor: int, count: int

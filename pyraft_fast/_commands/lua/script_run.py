@@ -20,7 +20,7 @@ from pyraft_fast._commands.lua.engine import ReplyJournal
 from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast._commands.spec import READ, CommandSpec, level_of
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.databases import run_apart, select
+from pyraft_fast._commands.state.selection import run_apart, select
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, ONE_KEY, Keys
 from pyraft_fast._commands.words import (

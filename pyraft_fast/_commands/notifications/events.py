@@ -55,7 +55,7 @@ class KeyDiff:
             for word in words[1:]
             if type(word) is not RawText and word in data and _is_live(store, word)
         }
-        self.deadline = dict.get(store.deadlines, words[1])
+        self.deadline = store.deadlines.peek(words[1])
         self.before: Any = None  # extra state for the rule
 
     def is_there(self, key: Key) -> bool:
@@ -95,7 +95,7 @@ class Rule(NamedTuple):
 
 
 def _is_live(store: Database, key: Key) -> bool:
-    deadline = dict.get(store.deadlines, key)
+    deadline = store.deadlines.peek(key)
     return deadline is None or not store.is_due(deadline)
 
 

@@ -13,10 +13,9 @@ the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore 
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.state.codes import DATABASE
@@ -24,18 +23,18 @@ from pyraft_fast._commands.state.full_checks import FullChecks
 from pyraft_fast._commands.state.handler_warnings import HandlerWarnings
 from pyraft_fast._commands.state.interfaces import OnceSessions
 from pyraft_fast._commands.state.repairs import Repairs
-from pyraft_fast._commands.words import Words, int32
+from pyraft_fast._commands.state.scans import ScannedDatabase, Scans
+from pyraft_fast._commands.state.watches import Watches
+from pyraft_fast._commands.words import int32
 from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
-from pyraft_fast._native._keyspace import DigestedRow
+from pyraft_fast._native._keyspace import DigestedRow, Outcome
 from pyraft_fast.errors import CommandError, StorageError
-
-if TYPE_CHECKING:
-    from pyraft_fast._commands.state.store import Context, Store
 
 COUNT: Final = "databases"  # the name of an entry at `agreement.SYSTEM_OFFSET`
 COUNT_FIRST: Final = 16  # the number of databases until an entry changes it
 Number: TypeAlias = int | str  # a str names a store that clients cannot select
 T = TypeVar("T")
+StoreT = TypeVar("StoreT", bound="OwnedDatabase")
 
 
 def name_in(name: str, number: Number) -> str:
@@ -53,56 +52,23 @@ def database_at(offset: int) -> int:
     return max(0, -offset)
 
 
-class DatabaseView:
-    """The node as a handler sees it in a database other than 0."""
+class OwnedDatabase(ScannedDatabase, Protocol):
+    """What `Databases` needs of each `Store`, which documents these members."""
 
-    __slots__ = ("outside", "store")
+    outcome: Outcome
+    removed: int
+    scans: Scans
+    watches: Watches
 
-    def __init__(self, outside: Any, store: Store) -> None:
-        self.outside = outside
-        self.store = store
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.outside, name)
-
-
-def inside(node: Any, number: int) -> Any:
-    """A view of the node whose store is database `number`."""
-    outside = node.outside if isinstance(node, DatabaseView) else node
-    if number or outside.store.number:  # a program's handler may be in another database already
-        return DatabaseView(outside, outside.store.databases.enter(number))
-    return outside
-
-
-def within(function: Callable[..., object], number: int) -> Callable[..., object]:
-    """Wrap a handler so that it always runs in database `number`."""
-
-    def handler(node: Context, words: Words) -> object:
-        return function(inside(node, number), words)
-
-    return handler
-
-
-def select(node: Any, word: object) -> Any:
-    """The view of the node after a script calls SELECT. Raises CommandError."""
-    return inside(node, node.store.databases.find(word))
-
-
-def run_apart(node: Context, function: Callable[..., object], words: Words) -> object:
-    """Run a script's command in a database other than the one the script started in."""
-    store = node.store
-    return store.databases.change(store.number, str(words[0]), lambda _: function(node, words))
-
-
-def do_count(context: Context, words: Words) -> None:
-    """Apply `COUNT number`, which sets the number of databases. Higher ones keep their keys."""
-    context.store.databases.count = words[1]
-
-
-def do_full_check(context: Context, words: Words) -> None:
-    """Apply `FULL_CHECK database keys`."""
-    databases = context.store.databases
-    databases.full_checks.run(databases.enter(words[1]), words[2])
+    @property
+    def may_expire(self) -> bool: ...
+    def new_database(self: StoreT, number: Number) -> StoreT: ...
+    def exchange(self: StoreT, other: StoreT) -> None: ...
+    def may_have_due(self) -> bool: ...
+    def remove_due(self, count_max: int) -> int: ...
+    def next_deadline_ms(self) -> int | None: ...
+    def cool(self) -> bool: ...
+    def dump_items(self) -> Iterable[tuple[Any, int, Any, int | None]]: ...
 
 
 class _Part(NamedTuple):
@@ -115,7 +81,7 @@ class _Part(NamedTuple):
     is_built_in: bool = True
 
 
-class Databases:
+class Databases(Generic[StoreT]):
     """All databases of one node. Each store is created when it is first entered."""
 
     __slots__ = (
@@ -134,9 +100,9 @@ class Databases:
         "warnings",
     )
 
-    def __init__(self, main: Store) -> None:
+    def __init__(self, main: StoreT) -> None:
         self._main = main
-        self._others: dict[Number, Store] = {}
+        self._others: dict[Number, StoreT] = {}
         self._titles: dict[str, list[str]] = {}  # by their part before the first dot
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.seed = b""  # of the random numbers; see `rng`
@@ -158,23 +124,23 @@ class Databases:
         """Whether a store other than database 0 has been created."""
         return number in self._others
 
-    def enter(self, number: Number) -> Store:
+    def enter(self, number: Number) -> StoreT:
         """Return a database's store, with its time and level copied from database 0."""
         main = self._main
         if not number:
             return main
         store = self._others.get(number)
         if store is None:
-            store = self._others[number] = type(main)(main, number)
+            store = self._others[number] = main.new_database(number)
             self._titles.setdefault(str(number).partition(".")[0], []).append(str(number))
         store.now_ms, store.shift_ms, store.level = main.now_ms, main.shift_ms, main.level
         return store
 
-    def at(self, offset: int) -> Store:
+    def at(self, offset: int) -> StoreT:
         """The store that commands at this worker offset work in."""
         return self.enter(database_at(offset))
 
-    def others(self) -> Iterator[Store]:
+    def others(self) -> Iterator[StoreT]:
         """All stores except database 0: numbered ones in order, then named ones.
 
         Nodes differ in which stores they have created, so treat an empty store like a missing one.
@@ -185,11 +151,11 @@ class Databases:
         """The names of a machine's stores, such as "shop" and "shop.orders"."""
         return self._titles.get(machine, [])
 
-    def all(self) -> Iterator[Store]:
+    def all(self) -> Iterator[StoreT]:
         """Database 0, followed by `others`."""
         return chain((self._main,), self.others())
 
-    def selectable(self) -> Iterator[Store]:
+    def selectable(self) -> Iterator[StoreT]:
         """The stores that a client can select."""
         return (store for store in self.all() if isinstance(store.number, int))
 
@@ -203,7 +169,7 @@ class Databases:
             raise CommandError("DB index is out of range")
         return number
 
-    def change(self, number: Number, name: str, run: Callable[[Store], T]) -> T:
+    def change(self, number: Number, name: str, run: Callable[[StoreT], T]) -> T:
         """Run part of a command in another database, and include its changes in the digests."""
         self._main.behaviour.check_database(number)
         store = self.enter(number)
@@ -218,17 +184,17 @@ class Databases:
     def exchange(self, one: int, other: int) -> None:
         """Swap the keys of two databases."""
 
-        def swap(store: Store) -> None:
+        def swap(store: StoreT) -> None:
             self.change(other, "swapdb", store.exchange)
 
         self.change(one, "swapdb", swap)
 
-    def flush(self) -> None:
+    def flush(self, frees_later: bool = False) -> None:
         """Remove every key that clients can reach."""
-        self.change(0, "flushall", lambda store: store.flush())
+        self.change(0, "flushall", lambda store: store.flush(frees_later))
         for other in self.selectable():
             if other.number and (other.data or other.deadlines):
-                self.change(other.number, "flushall", lambda store: store.flush())
+                self.change(other.number, "flushall", lambda store: store.flush(frees_later))
 
     def take_touched(self) -> list[Any]:
         """The combined result of `KeyTracker.take` for all stores."""
@@ -247,11 +213,11 @@ class Databases:
             count_max -= removed
             self._main.removed += removed
 
-    def next_deadline_ms(self, until_ms: int = sys.maxsize) -> int | None:
+    def next_deadline_ms(self) -> int | None:
         """The earliest deadline of any key, or None; see `Store.next_deadline_ms`."""
         timed = [store for store in [*self._others.values()] if store.may_expire]
         stores = (self._main, *timed)
-        found = [self.enter(store.number).next_deadline_ms(until_ms) for store in stores]
+        found = [self.enter(store.number).next_deadline_ms() for store in stores]
         return min((at for at in found if at is not None), default=None)
 
     @property
@@ -259,12 +225,16 @@ class Databases:
         """Whether there may be an expired key that the log has not removed yet."""
         if not self._main.may_have_due():
             return False
-        at = self.next_deadline_ms(self._main.now_ms)
+        at = self.next_deadline_ms()
         return at is not None and at <= self._main.now_ms
 
     def count_keys(self) -> int:
         """The number of keys in all stores, including expired ones."""
         return sum(len(store.data) for store in self.all())
+
+    def growth_bytes(self) -> int:
+        """The memory of the tables of keys that are being built."""
+        return sum(store.data.growth_bytes for store in [self._main, *self._others.values()])
 
     def second_passed(self) -> None:
         """Do each store's periodic housekeeping."""
@@ -296,7 +266,7 @@ class Databases:
                 yield first
                 yield from items
 
-    def load(self, number: Any, count: Any) -> Store:
+    def load(self, number: Any, count: Any) -> StoreT:
         """Load a DATABASE item, and return the store that the following items belong to."""
         if type(number) is str:
             known = 0 < len(number) <= NAME_LENGTH_MAX

@@ -9,15 +9,23 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Hashable, Iterable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
+from pyraft_fast._commands.notifications.changes import KeyObservers
+from pyraft_fast._commands.state.interfaces import Database
+from pyraft_fast._commands.state.watches import Watches
 from pyraft_fast._commands.types.hashes import ExpiringHash, Timetable
 from pyraft_fast._native._elements import without_due
 
-if TYPE_CHECKING:
-    from pyraft_fast._commands.state.store import Store
-
 _SWEEP_SPARE: Final = 64
+
+
+class ObservedDatabase(Database, Protocol):
+    """What the index needs of its `Store`."""
+
+    changes: KeyObservers
+    watches: Watches
+    has_expiring_fields: bool
 
 
 class FieldExpiry:
@@ -25,7 +33,7 @@ class FieldExpiry:
 
     __slots__ = ("_store", "_swept", "_timetables")
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: ObservedDatabase) -> None:
         self._store = store
         self.clear()
 

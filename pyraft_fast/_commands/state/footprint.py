@@ -61,7 +61,9 @@ class Footprint:
         return self._account(self._measure())
 
     def _account(self, total_bytes: int) -> int:
-        used = max(total_bytes - self._baseline_bytes, USED_BYTES_MIN)
+        # A table that is being built will soon replace another, and no key should go for it.
+        passing_bytes = self._store.databases.growth_bytes()
+        used = max(total_bytes - self._baseline_bytes - passing_bytes, USED_BYTES_MIN)
         self._peak_bytes = max(self._peak_bytes, used)
         return used
 
@@ -77,7 +79,7 @@ class Footprint:
 
     def _has_slack(self) -> bool:
         began = time.thread_time()
-        total = self._measure()  # slow when malloc's heap is badly fragmented
+        total = self._measure()  # may be slow if we have to ask malloc; see heap_usage.h
         self._rest_seconds = int((time.thread_time() - began) / TIME_SHARE_MAX)
         slack = resident_bytes()[1] - total
         self._slack_bytes = min(self._slack_bytes, slack)

@@ -5,19 +5,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final, NamedTuple, NoReturn, Protocol
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Meaning
-from pyraft_fast._commands.state.full_checks import FULL_CHECK
+from pyraft_fast._commands.state.full_checks import FULL_CHECK, FullChecks
+from pyraft_fast._commands.state.interfaces import Database, NamedDatabases
 from pyraft_fast._commands.state.script_limits import clear_stops, stopped_scripts
-from pyraft_fast._commands.words import Words
 from pyraft_fast.errors import CommandError
-
-if TYPE_CHECKING:
-    from pyraft_fast._commands.state.databases import Databases
-    from pyraft_fast._commands.state.store import Context
 
 REPAIR: Final = "repair"  # the name of the entry
 RECORD: Final = "repair:record"  # a store; no machine has such a name
@@ -46,12 +42,12 @@ class Declaration(NamedTuple):
         return [REPAIR, *(self if self.suspects else self[:-1])]
 
 
-def do_repair(context: Context, words: Words) -> None:
-    """Apply `REPAIR *declaration`."""
-    store, declaration = context.store, Declaration(*words[1:])
-    is_valid = store.now_ms <= declaration.deadline_ms
-    if is_valid and declaration.number == store.databases.repairs.count + 1:
-        store.databases.repairs.record(declaration)
+class RepairedDatabases(NamedDatabases, Protocol):
+    """What repairs need of `Databases`."""
+
+    full_checks: FullChecks
+
+    def selectable(self) -> Iterator[Database]: ...
 
 
 def nothing_to_accept() -> NoReturn:
@@ -62,7 +58,7 @@ def nothing_to_accept() -> NoReturn:
 class Repairs:
     """Reads and changes the two stores. The serving side sets the hooks."""
 
-    def __init__(self, databases: Databases) -> None:
+    def __init__(self, databases: RepairedDatabases) -> None:
         self._databases = databases
         self.on_entry: Callable[[Declaration], None] = lambda declaration: None
         self.accept: Callable[[], None] = nothing_to_accept  # for RAFT.ACCEPT

@@ -72,3 +72,5 @@ SUSPECTED_HANDLERS: Final = 9  # a full check that differs twice suspends the ke
 TYPED_RECORDS: Final = 9  # `node.call`, DUMP and RESTORE keep the types in a handler's records
 MATCHED_BYTES: Final = 9  # LREM, LINSERT and LPOS find an element that a handler stored as bytes
 REPLACED_BOOLEANS: Final = 9  # assigning True over True removes a deadline, like any assignment
+LAZY_EXPIRY: Final = 9  # a write handler removes only those expired keys that it uses
+INDEXED_SCANS: Final = 9  # a script's SCAN pages through the live keys instead of a copy

@@ -15,15 +15,15 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Hashable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.background_jobs import BackgroundJobs
+from pyraft_fast._commands.state.behaviour import Behaviour
+from pyraft_fast._commands.state.interfaces import Database
 from pyraft_fast._commands.types import RedisSet, SortedSet
 from pyraft_fast._native._elements import EARLY_END, HashOrder
 from pyraft_fast._native._raw_text import RawText
-
-if TYPE_CHECKING:
-    from pyraft_fast._commands.state.store import Store
 
 # A collection within both of these limits is returned in one page.
 SMALL: Final = 512
@@ -37,6 +37,15 @@ ORDERS_MAX: Final = 1024
 HASHES: Final = 1 << 32
 
 _KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
+
+
+class ScannedDatabase(Database, Protocol):
+    """What scans need of their `Store`."""
+
+    background_jobs: BackgroundJobs
+    behaviour: Behaviour
+
+    def allows(self, level: int) -> bool: ...
 
 
 def elements_of(value: object) -> dict[Any, Any] | None:
@@ -68,7 +77,7 @@ def whole_order(names: dict[Any, Any]) -> HashOrder:
 def repeatable_page(
     order: HashOrder, names: dict[Any, Any], cursor: int, count: int
 ) -> tuple[int, list[Any]]:
-    """A page that is the same on every node. `names` must be unchanged since `whole_order`."""
+    """A page that is the same on every node. `order` must have read all of `names`."""
     start = cursor if cursor < HASHES else 0  # larger cursors belong to a single node
     after, page = order.page(names, start, count) or (0, [])
     # Names with the same hash come in the order of the dict, which a snapshot may change.
@@ -88,11 +97,12 @@ class _CachedIndex:
 class Scans:
     """A cache of indexes for running scans. Any of them can be dropped at any time."""
 
-    __slots__ = ("_kept", "_store")
+    __slots__ = ("_generation", "_kept", "_store")
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: ScannedDatabase) -> None:
         self._store = store
         self._kept: dict[Any, _CachedIndex] = {}  # by key, least recently used first
+        self._generation = -1  # of the keyspace, at the last `repeatable_keys`
 
     def clear(self) -> None:
         """Drop all indexes."""
@@ -101,6 +111,16 @@ class Scans:
     def keys(self, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
         """Return the next cursor (0 when done) and about `count` keys, starting at `cursor`."""
         return self._step(_KEYSPACE, self._store.data, cursor, count)
+
+    def repeatable_keys(self, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
+        """Like `keys`, but the same on every node. It completes the index at once."""
+        data = self._store.data
+        if self._generation != data.generation:  # the index would probably notice, but not surely
+            self._generation = data.generation
+            self._kept.pop(_KEYSPACE, None)
+        order = self._order(_KEYSPACE)
+        order.read(data, sys.maxsize)
+        return repeatable_page(order, data, cursor, count)
 
     def elements(
         self, key: Hashable, value: Any, cursor: int, count: int

@@ -9,14 +9,8 @@ clock is `shift_ms` ahead of it, and the members adjust that shift to follow the
 `EX 10` uses the log's clock, so such adjustments do not affect it. `EXAT` uses the wall clock. A
 deadline is in milliseconds: positive for the log's clock, negative for the wall clock.
 
-Invariants:
-
-- `data` and `deadlines` are never replaced. They record which keys are touched while the store's
-  tracker is on (`_keyspace`).
-- Every deadline has an item in its clock's heap, at that time or earlier. Extending a deadline, as
-  web sessions do on every request, leaves the item alone. When a stale item reaches the top, it is
-  moved to the right time or dropped.
-- A heap is rebuilt before it grows past twice the number of deadlines.
+`data` and `deadlines` are never replaced. They record which keys are touched while the store's
+tracker is on (`_keyspace`). `_deadlines` keeps the order in which keys expire.
 
 The main `Store` is database 0, plus the state that all databases share. It owns the stores of the
 other databases (`databases`).
@@ -24,7 +18,6 @@ other databases (`databases`).
 
 from __future__ import annotations
 
-import heapq
 import sys
 from collections.abc import Callable, Iterator, MutableMapping, Sequence, Sized
 from functools import partial
@@ -78,17 +71,12 @@ from pyraft_fast._commands.types.sets import SetReply
 from pyraft_fast._legacy.commands.behaviours import OLD_BEHAVIOURS
 from pyraft_fast._limits import WARM_MAX
 from pyraft_fast._native import _keyspace
-from pyraft_fast._native._elements import count_between
+from pyraft_fast._native._elements import count_present
 from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._snapshot import StoreEncoder
 from pyraft_fast.errors import CommandError
 
-Due = tuple[int, str, Key]
-
-GROWN_KEYS_MIN: Final[int] = _keyspace.GROWN_KEYS_MIN
 _DURATION_SECONDS_MAX: Final = 20 * 365 * 86_400  # no deadline is meant to lie before 1990
-_HEAP_SPARE: Final = 64
-_HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
 
 _keyspace.register(RedisList, _keyspace.RUN)
@@ -112,11 +100,6 @@ for _kind, _code in (
     _keyspace.pack_as(_kind, _code)
 
 
-def due_item(deadline: int, key: Key) -> Due:
-    """The heap item for a deadline. Ties are broken the same way on every node."""
-    return abs(deadline), key if type(key) is str else repr(key), key
-
-
 class Store:
     """Everything a snapshot holds. Not thread-safe: the caller holds the data lock.
 
@@ -124,9 +107,7 @@ class Store:
     """
 
     __slots__ = (
-        "_dates",
         "_digests_updates",
-        "_heap",
         "_others",
         "agreed",
         "agreement",
@@ -164,7 +145,7 @@ class Store:
         self.data = _keyspace.Keyspace(self.tracker)
         # What is stored at a key, which may be packed or expired. The access is not recorded.
         self.get_raw: Callable[[Key], Any] = dict.get.__get__(self.data)
-        self.deadlines = _keyspace.Keyspace(self.tracker)  # key -> deadline, see above
+        self.deadlines = _keyspace.Deadlines(self.tracker)
         self.data.link_deadlines(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
         self.data.keeps_raw = isinstance(number, int)
@@ -192,7 +173,7 @@ class Store:
         self.has_expiring_fields = False  # until then, nothing needs to ask `fields`
         self._others: list[Store] = []  # the other databases, if this is database 0
         if main is None:
-            self.databases = Databases(self)
+            self.databases: Databases[Store] = Databases(self)
         else:
             main._others.append(self)
             if isinstance(number, int):
@@ -206,8 +187,10 @@ class Store:
             self.changes, self.libraries = main.changes, main.libraries
             self.watches.counts = lambda: main.watches.counts()
         self.tracker.on_inner_true = partial(self.databases.warnings.warn, warning=INNER_TRUE)
-        self._heap: list[Due] = []  # by the log's clock
-        self._dates: list[Due] = []  # by the wall clock
+
+    def new_database(self, number: int | str) -> Store:
+        """Create another database of this store. Only `Databases` calls this."""
+        return Store(self, number)
 
     def agree(self, agreement: Agreement) -> None:
         """Apply a new agreement to all following commands."""
@@ -239,18 +222,13 @@ class Store:
         """
         self.now_ms = self.entry_ms = time_ms
         self.version += 1
-        self.grow()
-        for other in self._others:
-            other.grow()
         if self.may_have_due():
             count_max = self.behaviour.due_max
             self.databases.remove_due(count_max - self.remove_due(count_max))
-
-    def grow(self) -> None:
-        """Grow the tables in steps. Python would pause for a second with millions of keys."""
-        if len(self.data) >= GROWN_KEYS_MIN:
-            self.data.grow()
-            self.deadlines.grow()
+            return
+        self.tracker.is_behind = False
+        for other in self._others:
+            other.tracker.is_behind = False
 
     def may_have_due(self) -> bool:
         """A quick test of whether any database may have an expired key. Call it on database 0."""
@@ -260,68 +238,64 @@ class Store:
         return any(other._has_item(time_ms, wall_ms) for other in self._others)
 
     def _has_item(self, time_ms: int, wall_ms: int) -> bool:
-        if self._heap and self._heap[0][0] <= time_ms:
-            return True
         if self.has_expiring_fields and self.fields.may_have_due(time_ms, wall_ms):
             return True
-        return len(self._dates) > 0 and self._dates[0][0] <= wall_ms
+        return self.deadlines.has_due(time_ms, wall_ms)
 
     def begin_read(self, time_ms: int) -> None:
         """Start a read at `time_ms`. Expired keys are hidden, and left for the log to remove."""
         self.now_ms = time_ms
 
     def catch_up(self) -> None:
-        """Remove all expired keys, before a handler accesses `data` directly."""
+        """Remove all expired keys."""
         self.remove_due(sys.maxsize)
+
+    def prepare_for_handler(self) -> None:
+        """A write handler is about to run, and must not see what has expired.
+
+        The tracker calls `remove_if_due` for each key that it uses, or `catch_up` if it uses all.
+        """
+        if self.level < rules.LAZY_EXPIRY:
+            self.catch_up()
+        elif self.has_expiring_fields:
+            self.removed += self.fields.remove_due(sys.maxsize)
+
+    def remove_if_due(self, key: Key) -> None:
+        """Remove a key if it has expired."""
+        if not self.check_ttl(key):
+            self._remove(key)
 
     def remove_due(self, count_max: int) -> int:
         """Remove up to `count_max` expired keys and fields, and return how many were removed."""
         count = 0
         self.tracker.is_behind = False
-        for heap, now in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
-            while heap and heap[0][0] <= now:
-                at = self._first(heap, now)
-                if at is None or at > now:
-                    break
-                if count == count_max:
-                    self.tracker.is_behind = True
-                    return count
-                self._remove(heapq.heappop(heap)[2])
-                count += 1
+        while self.deadlines.has_due(self.now_ms, self.wall_ms):
+            if count == count_max:
+                self.tracker.is_behind = True
+                return count
+            self._remove(self.deadlines.first_due(self.now_ms, self.wall_ms))
+            count += 1
         if self.has_expiring_fields:
             removed = self.fields.remove_due(count_max - count)
             self.removed += removed
             count += removed
         return count
 
-    def _first(self, heap: list[Due], until_ms: int) -> int | None:
-        """Clear stale items from the top of a heap, and return its earliest deadline.
-
-        Items after `until_ms` stay as they are, so a result after that time may be too early.
-        """
-        sign = 1 if heap is self._heap else -1
-        while heap:
-            at, _, key = heap[0]
-            if at > until_ms:
-                return at
-            deadline = self.deadlines.get(key)
-            if deadline == sign * at:
-                return at
-            if deadline is not None and sign * deadline > at:
-                heapq.heapreplace(heap, due_item(deadline, key))
-            else:
-                heapq.heappop(heap)
-        return None
-
     def _remove(self, key: Key) -> None:
         """Remove an expired key."""
         del self.deadlines[key]
-        had_value = self.data.kind(key) is not None
+        value = self.get_raw(key)
+        had_value = value is not None
         if had_value or key in self.data:
             del self.data[key]  # `pop` would unpack the value first
         if had_value:
+            self._free_later(value)
             self._report_expired(key)
         self.removed += 1
+
+    def _free_later(self, value: object) -> None:
+        if _keyspace.is_slow_to_free(value):
+            self.background_jobs.free_later(value)
 
     def _report_expired(self, key: Key) -> None:
         if isinstance(self.number, int):
@@ -352,10 +326,11 @@ class Store:
 
     def clear_ttl(self, key: Key) -> None:
         """Remove the key's deadline, if it has one."""
-        self.deadlines.pop(key, None)
+        self.deadlines.discard(key)
 
     def set_ttl(self, key: Key, ts: float) -> None:
         """Expire the key at `ts`, in epoch seconds. Later clock changes do not alter its TTL."""
+        self.tracker.expire_key(key)
         deadline = round(ts * 1000) - self.shift_ms
         if 0 < ts <= _DURATION_SECONDS_MAX and deadline < self.now_ms:
             self.databases.warnings.warn(self.tracker.handler, DURATION_AS_DEADLINE, f"{ts:.10g}")
@@ -363,19 +338,7 @@ class Store:
 
     def set_deadline(self, key: Key, deadline: int) -> None:
         """Set a key's deadline."""
-        old = self.deadlines.get(key)
         self.deadlines[key] = deadline
-        if old is not None and (0 <= old <= deadline or deadline <= old < 0):
-            return  # its existing heap item is early enough
-        heap = self._heap if deadline >= 0 else self._dates
-        if len(heap) >= 2 * len(self.deadlines) + _HEAP_SPARE:
-            # Bypass the tracker, because nodes rebuild their heaps at different times.
-            is_date = deadline < 0
-            known = dict.items(self.deadlines)
-            heap[:] = [due_item(due, name) for name, due in known if (due < 0) == is_date]
-            heapq.heapify(heap)
-            return
-        heapq.heappush(heap, due_item(deadline, key))
 
     def expire(self, key: Key, deadline: int) -> bool:
         """Set a key's deadline, or delete it if that has passed. Returns whether it existed."""
@@ -394,7 +357,7 @@ class Store:
         key a handler deleted directly.
         """
         if key not in self.data:
-            self.deadlines.pop(key, None)
+            self.deadlines.discard(key)
         elif not self.check_ttl(key):
             # First, because in a program's handler deleting the value would remove it too.
             del self.deadlines[key]
@@ -490,13 +453,20 @@ class Store:
         """Remove a key and its deadline. Returns whether it existed and had not expired."""
         if key in self.deadlines:
             self.drop_due(key)
-            self.deadlines.pop(key, None)
+            self.deadlines.discard(key)
         if self.has_expiring_fields:
             self._drop_if_over(key)
         if key in self.data:
             del self.data[key]
             return True
         return False
+
+    def unlink(self, key: Key) -> bool:
+        """Like `delete`, but a large value is freed in the background."""
+        value = self.get_raw(key)
+        has_existed = self.delete(key)
+        self._free_later(value)
+        return has_existed
 
     def put(self, key: Key, value: object) -> None:
         """Set a key to a new value without a deadline."""
@@ -546,37 +516,19 @@ class Store:
         return self._count_by_deadlines() - sum(map(self.check_ttl, over))
 
     def _count_by_deadlines(self) -> int:
-        data, now_ms, wall_ms = self.data, self.now_ms, self.wall_ms
-        if not self._has_item(now_ms, wall_ms):
-            return len(data)
-        keys = self.due_candidates(len(self.deadlines) // _HEAP_WALK_COST)
-        if keys is not None:
-            return len(data) - sum(key in data and not self.check_ttl(key) for key in keys)
-        return len(data) - count_between(data, self.deadlines, min(-wall_ms, 0), now_ms)
+        count = len(self.data)
+        due = self.deadlines.due_keys(self.now_ms, self.wall_ms, sys.maxsize)
+        return count - count_present(self.data, due) if due else count
 
     def due_candidates(self, count_max: int) -> set[Key] | None:
         """A set with all keys that have expired, or None if it would have more than `count_max`."""
-        keys: set[Key] = set()
-        for heap, until_ms in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
-            if not self._gather(heap, until_ms, keys, count_max):
-                return None
-        return keys
-
-    def _gather(self, heap: list[Due], until_ms: int, keys: set[Key], budget: int) -> bool:
-        """Add the keys of heap items up to `until_ms`; False if there are more than `budget`."""
-        places = [0]
-        while places and budget >= 0:
-            at = places.pop()
-            if at < len(heap) and heap[at][0] <= until_ms:
-                keys.add(heap[at][2])
-                places += [2 * at + 1, 2 * at + 2]
-                budget -= 1
-        return not places
+        keys = self.deadlines.due_keys(self.now_ms, self.wall_ms, count_max)
+        return None if keys is None else set(keys)
 
     @property
     def has_due(self) -> bool:
         """Whether there may be an expired key that the log has not removed yet."""
-        next_ms = self.next_deadline_ms(self.now_ms)
+        next_ms = self.next_deadline_ms()
         return next_ms is not None and next_ms <= self.now_ms
 
     @property
@@ -584,13 +536,10 @@ class Store:
         """Whether any key or field may have a deadline."""
         return len(self.deadlines) > 0 or self.has_expiring_fields
 
-    def next_deadline_ms(self, until_ms: int = sys.maxsize) -> int | None:
-        """The earliest deadline of any key or field, by the log's clock, or None.
-
-        A result after `until_ms` only says that nothing expires before it. That is cheaper to know.
-        """
-        at = self._first(self._heap, until_ms)
-        date = self._first(self._dates, until_ms + self.shift_ms)
+    def next_deadline_ms(self) -> int | None:
+        """The earliest deadline of any key or field, by the log's clock, or None."""
+        at = self.deadlines.first_ms(False)
+        date = self.deadlines.first_ms(True)
         if date is not None and (at is None or date - self.shift_ms < at):
             at = date - self.shift_ms
         if self.has_expiring_fields:
@@ -599,17 +548,7 @@ class Store:
 
     def deadline_after(self, time_ms: int) -> int:
         """A time after `time_ms` before which no other key expires by the log's clock."""
-        heap, places, found = self._heap, [0], sys.maxsize
-        while places:
-            at = places.pop()
-            if at < len(heap):
-                deadline = heap[at][0]
-                if deadline <= time_ms:
-                    deadline = self.deadlines.get(heap[at][2], 0)
-                    places += [2 * at + 1, 2 * at + 2]
-                if time_ms < deadline < found:
-                    found = deadline
-        return found
+        return self.deadlines.first_after(time_ms)
 
     def cool(self) -> bool:
         """A background job: repack collections after a command has unpacked many of them."""
@@ -624,12 +563,11 @@ class Store:
         self.scripts.clear()
         self.libraries.clear()
 
-    def flush(self) -> None:
-        """Remove every key and deadline."""
-        self.data.clear()
-        self.deadlines.clear()
-        self._heap.clear()
-        self._dates.clear()
+    def flush(self, frees_later: bool = False) -> None:
+        """Remove every key and deadline. With `frees_later`, they are freed in the background."""
+        taken = self.data.take_all(), self.deadlines.take_all()
+        if frees_later:
+            self.background_jobs.free_later(taken)
         self.fields.clear()
         self.has_expiring_fields = False
         self.scans.clear()
@@ -638,8 +576,6 @@ class Store:
         """Swap all keys with another database."""
         self.data.exchange(other.data)
         self.deadlines.exchange(other.deadlines)
-        self._heap, other._heap = other._heap, self._heap
-        self._dates, other._dates = other._dates, self._dates
         self.fields.exchange(other.fields)
         if self.has_expiring_fields or other.has_expiring_fields:
             self.has_expiring_fields = other.has_expiring_fields = True
@@ -711,11 +647,11 @@ class Dump:
     def __init__(
         self,
         data: dict[Any, Any],
-        deadlines: dict[Any, int],
+        deadlines: _keyspace.Deadlines,
         scripts: dict[str, str],
         libraries: dict[str, Any],
         watches: list[tuple[Any, list[Any]]],
-        databases: Databases | None,
+        databases: Databases[Store] | None,
     ) -> None:
         self.data = data
         self.deadlines = deadlines
@@ -789,21 +725,26 @@ class TtlView(MutableMapping[Key, float]):
         self._store = store
 
     def __getitem__(self, key: Key) -> float:
+        self._store.tracker.expire_key(key)
         return float(self._store.date_ms(self._store.deadlines[key]) / 1000)
 
     def __setitem__(self, key: Key, ts: float) -> None:
         self._store.set_ttl(key, ts)
 
     def __delitem__(self, key: Key) -> None:
+        self._store.tracker.expire_key(key)
         del self._store.deadlines[key]
 
     def __iter__(self) -> Iterator[Key]:
-        deadlines = dict(self._store.deadlines.pairs())  # another thread may change the original
+        self._store.tracker.expire_all()
+        deadlines = dict(self._store.deadlines.items())  # another thread may change the original
         date_ms = self._store.date_ms
         # Sorted, since snapshots do not preserve their order.
         return iter(sorted(deadlines, key=lambda key: (date_ms(deadlines[key]), str(key))))
 
     def __len__(self) -> int:
+        if not self._store.tracker.guard.is_on:
+            self._store.tracker.expire_all()
         return len(self._store.deadlines)
 
     def __repr__(self) -> str:

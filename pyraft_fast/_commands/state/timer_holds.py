@@ -15,6 +15,7 @@ import msgspec
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.databases import Databases
+    from pyraft_fast._commands.state.store import Store
 
 HOLDS: Final = "@timers"  # a store, whose keys are ALL and the results of `hold_name`
 ALL: Final = "*"
@@ -27,7 +28,7 @@ def hold_name(field: str, key: str) -> str:
     return f"{field} {key}"
 
 
-def holds_of(databases: Databases) -> Collection[str]:
+def holds_of(databases: Databases[Store]) -> Collection[str]:
     """The names of the holds in force."""
     return databases.enter(HOLDS).data if HOLDS in databases else ()
 

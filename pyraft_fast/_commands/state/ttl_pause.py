@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.databases import Databases
-    from pyraft_fast._commands.state.store import Context
+    from pyraft_fast._commands.state.store import Context, Store
     from pyraft_fast._commands.words import Words
 
 TABLES: Final = "@leases"  # the store with the titles of all `Leases` tables that have had a TTL
@@ -28,23 +28,23 @@ EXTEND: Final = "extend leases"  # the name of an entry
 GAP_MS_MIN: Final = 100  # entries that follow each other more closely show a working cluster
 
 
-def register(databases: Databases, title: str) -> None:
+def register(databases: Databases[Store], title: str) -> None:
     """Record that the deadlines in a store move after an outage."""
     if title not in databases.enter(TABLES).data:
         databases.change(TABLES, TABLES, lambda store: store.put(title, True))
 
 
-def has_leases(databases: Databases) -> bool:
+def has_leases(databases: Databases[Store]) -> bool:
     """Whether any `Leases` table has had a TTL."""
     return TABLES in databases and bool(databases.enter(TABLES).data)
 
 
-def is_paused(databases: Databases) -> bool:
+def is_paused(databases: Databases[Store]) -> bool:
     """Whether those TTLs are paused."""
     return TABLES in databases and PAUSED in databases.enter(TABLES).data
 
 
-def pause(databases: Databases, gap_ms: int, goes_on: bool) -> bool:
+def pause(databases: Databases[Store], gap_ms: int, goes_on: bool) -> bool:
     """Give back the time before the next entry. Returns whether the pause outlasts that entry."""
     if not has_leases(databases):
         return False
@@ -63,7 +63,9 @@ def do_extend(context: Context, words: Words) -> None:
     _extend(context.store.databases, words[1], context.store.now_ms)
 
 
-def _extend(databases: Databases, gap_ms: int, after_ms: int) -> None:
+def _extend(databases: Databases[Store], gap_ms: int, after_ms: int) -> None:
     for title in databases.enter(TABLES).data.keys() - {PAUSED}:
-        deadlines = databases.enter(title).deadlines  # a later deadline needs no new heap item
-        deadlines.update({key: at + gap_ms for key, at in dict.items(deadlines) if at > after_ms})
+        deadlines = databases.enter(title).deadlines
+        for key, deadline in deadlines.items():
+            if deadline > after_ms:
+                deadlines[key] = deadline + gap_ms

@@ -38,14 +38,13 @@ class DataView:
 
     def check_ttl(self, key: str) -> bool:
         """Whether `key` has no deadline, or one in the future."""
+        self.store.tracker.expire_key(key)
         return self.store.check_ttl(key)
 
     def clear_ttl(self, key: str) -> None:
         """Remove the key's deadline. For write handlers."""
-        deadlines = self._deadlines
-        if key in deadlines:
-            del deadlines[key]
-        else:
+        self.store.tracker.expire_key(key)
+        if not self._deadlines.discard(key):
             self.store.tracker.confirm_no_expiry(key)
 
     def set_ttl(self, key: str, ts: float) -> None:

@@ -20,7 +20,7 @@ from pyraft_fast._commands.state.agreement import (
     Meaning,
     unpinned,
 )
-from pyraft_fast._commands.state.repairs import do_repair
+from pyraft_fast._commands.state.entries import do_repair
 from pyraft_fast._commands.state.rules import CHECKED_WRAPPERS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.upgrades import MIGRATE

@@ -21,7 +21,8 @@ from pyraft_fast._commands.data.costs import COMMAND_STEPS_MAX
 from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.state.databases import database_at, inside
+from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._commands.state.selection import inside
 from pyraft_fast._commands.state.watches import Watch, WatchEntry
 from pyraft_fast._commands.words import arity_error, subcommand_error
 from pyraft_fast._limits import BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, MIB, TRANSACTION_STEPS_MAX

@@ -28,9 +28,10 @@ from pyraft_fast._commands.spec import (
 from pyraft_fast._commands.state import agreement
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.copies import copy_small
-from pyraft_fast._commands.state.databases import database_at, name_in, within
+from pyraft_fast._commands.state.databases import database_at, name_in
 from pyraft_fast._commands.state.handler_warnings import OTHER_DATABASE
 from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
+from pyraft_fast._commands.state.selection import within
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._commands.syntax import ANY, NO_KEYS

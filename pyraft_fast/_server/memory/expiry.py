@@ -57,7 +57,7 @@ class Expiry:
     def _check(self) -> None:
         now = self._loop.time()
         near_ms = self._now_ms() + NEAR_MS
-        deadline = self._store.databases.next_deadline_ms(near_ms)
+        deadline = self._store.databases.next_deadline_ms()
         is_far = deadline is None or deadline > near_ms
         self._is_resting = is_far and self._store.version == self._checked_behind
         self._checked_behind = self._store.version

@@ -127,7 +127,12 @@ class Memory:
             share = self.used_bytes / limit if limit else 0.0
             pause = POLL_SECONDS_NEAR if share > NEAR else POLL_SECONDS
             self._check_in(max(pause, self._cost_seconds / POLL_SHARE_MAX))
-        if self._leads:
+        jobs = self._host.store.background_jobs
+        if share > NEAR and jobs.has_garbage:  # again, no key should go for that memory
+            with self._host.data_lock:
+                jobs.free_some()
+            self._check_in(0)
+        elif self._leads:
             self._remove(share)
         self._judge(share)
 

@@ -44,9 +44,10 @@ from pyraft_fast._commands.state.agreement import (
     unpinned,
 )
 from pyraft_fast._commands.state.computed import PART, do_part
-from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count, do_full_check
+from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST
+from pyraft_fast._commands.state.entries import do_count, do_full_check, do_repair
 from pyraft_fast._commands.state.full_checks import FULL_CHECK
-from pyraft_fast._commands.state.repairs import REPAIR, do_repair
+from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.state.rules import RANDOM_SEEDS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.ttl_pause import EXTEND, do_extend

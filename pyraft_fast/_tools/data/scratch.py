@@ -14,8 +14,8 @@ from typing import Final
 from pyraft_fast._commands.data.dump import frozen, rdb_entries
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.databases import inside
 from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._commands.state.selection import inside
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import TreeNode
 from pyraft_fast._commands.words import arity_error
@@ -98,7 +98,8 @@ class Scratch:
             return
         # These need the real time, so hide the key's deadline from them.
         store, key = node.store, words[1 + (name in KEY_SECOND)]
-        deadline, store.now_ms = store.deadlines.pop(key, None), self._now_ms
+        deadline, store.now_ms = store.deadlines.get(key), self._now_ms
+        store.clear_ttl(key)
         try:
             spec.function(node, words)
         finally:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._native._keyspace import Keyspace, KeyTracker, digest, mix
+from pyraft_fast._native._keyspace import Deadlines, Keyspace, KeyTracker, digest, mix
 
 Keys: TypeAlias = list[Any]
 
@@ -17,7 +17,7 @@ def _nothing() -> int:
     """The digest of a command that changes nothing."""
     tracker = KeyTracker()
     tracker.begin()
-    return tracker.end("", Keyspace(), Keyspace())
+    return tracker.end("", Keyspace(), Deadlines(tracker))
 
 
 UNCHANGED: Final = _nothing()

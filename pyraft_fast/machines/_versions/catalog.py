@@ -83,24 +83,24 @@ def checksum(value: Any) -> int:
     return zlib.crc32(msgspec.json.encode(value, order="deterministic"))
 
 
-def entry_of(databases: Databases, machine: str) -> CatalogEntry:
+def entry_of(databases: Databases[Store], machine: str) -> CatalogEntry:
     """The entry of a machine."""
     return decode(databases.enter(MACHINES).data.get(machine))
 
 
-def stores_of(databases: Databases, machine: str) -> list[Store]:
+def stores_of(databases: Databases[Store], machine: str) -> list[Store]:
     """The stores with a machine's fields and tables, whichever class wrote them."""
     titles = [title for title in databases.titles_of(machine) if "@" not in title]
     return [*map(databases.enter, sorted(titles))]
 
 
-def stored_version(databases: Databases, machine: str) -> int:
+def stored_version(databases: Databases[Store], machine: str) -> int:
     """The version of a machine's state, with or without an entry; 0 if it has no state yet."""
     stated = entry_of(databases, machine).version or databases.enter(machine).data.get(VERSION)
     return stated or int(any(store.data for store in stores_of(databases, machine)))
 
 
-def removed_with_data(databases: Databases, machine: str) -> list[str]:
+def removed_with_data(databases: Databases[Store], machine: str) -> list[str]:
     """The paths of the removed fields that may still have data, such as "users[].phone"."""
     filled = {store.number for store in stores_of(databases, machine) if store.data}
     paths = []

@@ -11,6 +11,7 @@ from typing import Any, Final
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._development import is_program_outdated
 from pyraft_fast._limits import KIB, MIB
@@ -41,7 +42,7 @@ SMALL_BYTES_MAX: Final = MIB
 CHUNK_BYTES: Final = 128 * KIB
 
 
-def swap(databases: Databases, title: str, other: str) -> None:
+def swap(databases: Databases[Store], title: str, other: str) -> None:
     """Exchange the contents of two stores in constant time."""
     if databases.enter(title).data or databases.enter(other).data:
         databases.change(

@@ -11,6 +11,7 @@ from typing import Final
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.evolution import KEEP, declaration_apart, is_stated_new
@@ -21,7 +22,7 @@ from pyraft_fast.machines._versions.schema import Type
 NAMES_SHOWN: Final = 5
 
 
-def open_questions(databases: Databases, lineages: Mapping[str, Lineage]) -> list[str]:
+def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage]) -> list[str]:
     """The question that a program has yet to answer about the stored fields, if there is one."""
     removed: list[str] = []  # paths that begin with their machine, as in "blog.posts[].title"
     added: dict[str, Type] = {}

@@ -255,7 +255,7 @@ def test_flushing_takes_everything(node: FakeNode) -> None:
     node.run("set", "a", "1", "EX", "5")
     node.run("sadd", "s", "x")
     assert node.run("flushall") is True
-    assert (node.data, node.store.deadlines) == ({}, {})
+    assert (node.data, dict(node.store.deadlines)) == ({}, {})
     assert run(node, "flushdb now") == "-ERR syntax error"
 
 

@@ -9,10 +9,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._native._keyspace import Keyspace
+from pyraft_fast._native._keyspace import Keyspace, layout_holds
 from tests.support.samples import sample
 
-KEYS_MIN = 3000  # a keyspace with this many keys counts as large here
 KINDS: dict[str, Callable[[int], Any]] = {
     "texts": lambda number: f"key {number}",
     "numbers": lambda number: 7 * number,
@@ -42,9 +41,7 @@ def test_a_table_that_grows_in_steps_holds_what_a_dict_holds(kind: str, seed: in
                 number += 1
                 keys.append(KINDS[kind](number))
                 data[keys[-1]] = model[keys[-1]] = str(number)
-        size = sys.getsizeof(data)
-        data.grow(KEYS_MIN)
-        grown += sys.getsizeof(data) > size
+        grown += data.growth_bytes > 0
         if turn % 100 == 0:
             assert len(data) == len(model) and f"no key {turn}" not in data
             assert all(data[key] is model[key] for key in rng.sample(keys, min(50, len(keys))))
@@ -52,6 +49,24 @@ def test_a_table_that_grows_in_steps_holds_what_a_dict_holds(kind: str, seed: in
     assert all(data.get(key) is value for key, value in model.items())
     if sys.version_info < (3, 15):  # newer dict layouts are unknown, so Python grows them
         assert grown or number < 100_000, "Python had to enlarge it at once"
+
+
+@pytest.mark.skipif(not layout_holds, reason="Python resizes the table itself")
+@pytest.mark.parametrize("kind", KINDS)
+def test_keys_that_come_and_go_need_no_larger_table(kind: str) -> None:
+    rng, data = random.Random(kind), Keyspace()
+    keys = [KINDS[kind](number) for number in range(35_000)]
+    model = dict.fromkeys(keys, 0)
+    data.update(model)
+    size, generation = sys.getsizeof(data), data.generation
+    for number in range(35_000, 80_000):
+        at = rng.randrange(len(keys))
+        assert data.pop(keys[at]) == model.pop(keys[at])
+        keys[at] = KINDS[kind](number)
+        for key in (keys[at], rng.choice(keys)):
+            data[key] = model[key] = number
+    assert list(data.items()) == list(model.items())
+    assert sys.getsizeof(data) == size and data.generation > generation + 3
 
 
 MORE = {str(number): number for number in range(100_000, 200_000)}
@@ -71,11 +86,9 @@ def test_a_step_survives_what_replaces_keys(change: Callable[[Any], Any], has_fi
     data = Keyspace()
     for number in range(60_000):
         data[str(number)] = number
-        data.grow(KEYS_MIN)
-        if number == 38_250:  # the next table is being built; this one has 43,690 slots
+        if number == 42_600:  # the next table is being built; this one has 43,690 slots
             change(data)
-            data.grow(KEYS_MIN)
     assert ("0" in data) == has_first
-    rest = {str(number): number for number in range(38_251, 60_000)}
+    rest = {str(number): number for number in range(42_601, 60_000)}
     assert dict(data.items()).items() >= rest.items()
     assert list(data)[-1] == "59999"

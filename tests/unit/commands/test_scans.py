@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from random import Random
 from typing import Any
 
@@ -9,6 +10,7 @@ import pytest
 
 from pyraft_fast._commands.state import scans
 from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._commands.state.scans import repeatable_page, whole_order
 from pyraft_fast._commands.state.store import Store
 from tests.support.samples import sample
 from tests.support.twins import released_scans
@@ -148,3 +150,18 @@ def test_a_few_long_elements_come_in_pages() -> None:
     assert len(node.run("hscan", "short", "0", "count", "10")[1]) == 200
     assert len(node.run("hscan", "long", "0", "count", "10")[1]) <= 40
     assert sorted(walk(node, "hscan", "long")[::2]) == sorted(fields)
+
+
+def test_a_scripts_pages_do_not_depend_on_the_history_of_the_index() -> None:
+    rng, node, cursor = random.Random(1), FakeNode(), 0
+    for turn in range(150):
+        for number in range(rng.choice([1, 30, 300])):
+            node.data[f"key:{turn}:{number}"] = "1"
+        for key in rng.sample(list(node.data), len(node.data) // 20):
+            del node.data[key]
+        if len(node.data) > 1 and rng.random() < 0.3:
+            node.data.popitem()
+        names = dict.fromkeys(node.data)
+        expected = repeatable_page(whole_order(names), names, cursor, 20)
+        assert node.store.scans.repeatable_keys(cursor, 20) == expected
+        cursor = expected[0]

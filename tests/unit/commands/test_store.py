@@ -40,7 +40,7 @@ def test_due_keys_go_by_the_log_and_hide_in_reads() -> None:
     assert store.find("a") == "1"
     store.begin(2000)
     assert store.data == {}
-    assert store.deadlines == {}
+    assert dict(store.deadlines) == {}
 
 
 @pytest.mark.parametrize("key", [b"k", 5, 1.5, None, True], ids=repr)
@@ -84,32 +84,19 @@ def test_ttl_view_is_a_window_on_the_store(node: FakeNode) -> None:
     assert node.run("ttl", "a") == -1
 
 
-def test_renewing_one_deadline_for_ever_keeps_the_heap_small() -> None:
+def test_renewing_one_deadline_for_ever_takes_no_memory() -> None:
     store = Store()
     store.begin(0)
     store.put("a", "1")
     for at in range(100_000):
         store.set_deadline("a", at + 1_000_000)
-    assert len(store._heap) < 200
+    assert store.deadlines.__sizeof__() < 2000
     assert store.next_deadline_ms() == 1_099_999
     store.begin(1_099_998)
     assert "a" in store.data
     store.begin(1_099_999)
     assert "a" not in store.data
     assert store.next_deadline_ms() is None
-
-
-def test_extended_deadlines_are_sorted_again_only_when_their_old_time_comes() -> None:
-    store = Store()
-    store.begin(0)
-    for number in range(100):
-        store.put(f"key:{number}", "1")
-        store.set_deadline(f"key:{number}", 1000 + number)
-        store.set_deadline(f"key:{number}", 5000 + number)
-    assert store.next_deadline_ms(999) == 1000
-    store.begin(1009)
-    assert sum(item[0] >= 5000 for item in store._heap) == 10
-    assert store.next_deadline_ms(5000) == 5000
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -130,7 +117,7 @@ def test_keys_expire_in_one_order_however_their_deadlines_were_moved(seed: int) 
         else:
             moved.data[key] = "1"
             moved.set_deadline(key, -1000 - at if kind < 5 else at)
-        ends = [moved.left_ms(deadline) for deadline in moved.deadlines.values()]
+        ends = [moved.left_ms(deadline) for _, deadline in moved.deadlines.items()]
         assert moved.next_deadline_ms() == min(ends, default=None)
     for key, value in moved.data.items():
         loaded.load_item(key, PLAIN, value, moved.deadlines.get(key))
@@ -272,7 +259,7 @@ def test_malformed_items_are_refused(item: tuple[int, Any]) -> None:
 
 def test_a_deadline_without_a_key_comes_back(node: FakeNode) -> None:
     node.set_ttl("later", node.now() + 5)
-    assert reloaded(node).store.deadlines == node.store.deadlines
+    assert dict(reloaded(node).store.deadlines) == dict(node.store.deadlines)
 
 
 @settings(max_examples=40, deadline=None)

@@ -23,7 +23,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.types.sets import SetReply
 from pyraft_fast._native import _entry
-from pyraft_fast._native._keyspace import DigestedRow, Keyspace, KeyTracker, digest, mix
+from pyraft_fast._native._keyspace import Deadlines, DigestedRow, Keyspace, KeyTracker, digest, mix
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from tests.support.twins import digest_twin
 
@@ -267,7 +267,7 @@ class Told(dict[Any, Any]):
 @pytest.mark.parametrize("seed", range(150))
 def test_random_commands_are_noted_as_the_twin_notes_them(seed: int) -> None:
     notes = KeyTracker()
-    data, deadlines = Keyspace(notes), Keyspace(notes)
+    data, deadlines = Keyspace(notes), Deadlines(notes)
     book = digest_twin.Book()
     told, told_deadlines = Told(book), Told(book)
     rng, twin_rng = Random(seed), Random(seed)
@@ -292,7 +292,7 @@ def test_random_commands_are_noted_as_the_twin_notes_them(seed: int) -> None:
 @pytest.mark.parametrize("changes_in_place", [True, False])
 def test_all_touched_keys_are_seen_in_order(changes_in_place: bool) -> None:
     notes = KeyTracker()
-    data, deadlines = Keyspace(notes), Keyspace(notes)
+    data, deadlines = Keyspace(notes), Deadlines(notes)
     data.update(a="x", b=[1], c=[2])
 
     def seen(work: Callable[[], object]) -> list[Any] | None:
@@ -301,7 +301,7 @@ def test_all_touched_keys_are_seen_in_order(changes_in_place: bool) -> None:
         return notes.take_seen()
 
     assert seen(lambda: (data.get("a"), data.pop("none", None))) == []
-    assert seen(lambda: (data.update(z=1, a=2), deadlines.update(b=1))) == ["z", "a", "b"]
+    assert seen(lambda: (data.update(z=1, a=2), deadlines.__setitem__("b", 1))) == ["z", "a", "b"]
     assert seen(lambda: data["c"].append(3)) == (["c"] if changes_in_place else [])
     assert seen(lambda: list(data.values())) == (None if changes_in_place else [])
     assert seen(data.clear) is None

@@ -31,6 +31,7 @@ from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup
 from pyraft_fast._ipc.sandbox import Sandbox
 from pyraft_fast._limits import KIB, MIB
 from pyraft_fast._native._entry import packb, packed, unpackb
+from pyraft_fast._native._keyspace import Deadlines, KeyTracker
 from pyraft_fast._native._snapshot import StoreEncoder
 from pyraft_fast._storage.parts import PartJoiner
 from pyraft_fast.errors import CommandError, SnapshotError
@@ -45,7 +46,7 @@ def encoded(value: Any, chunk_bytes: int = MIB, fallback: Any = never_freeze) ->
     """The type code of a value, and the joined bytes of its parts."""
     items: list[Any] = []
     encoder = StoreEncoder(lambda _, chunk: items.extend(unpackb(chunk)), chunk_bytes, MIB)
-    encoder.add_table({"key": value}, {}, fallback)
+    encoder.add_table({"key": value}, Deadlines(KeyTracker()), fallback)
     encoder.finish()
     return items[0][1], b"".join(item[2] for item in items)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.databases import inside
+from pyraft_fast._commands.state.selection import inside
 from pyraft_fast._commands.words import text
 from pyraft_fast._tools.data.files import copy_file
 from pyraft_fast._tools.data.target import ImportTarget

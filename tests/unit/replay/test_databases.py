@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data.strings import do_set
-from pyraft_fast._commands.state.databases import within
+from pyraft_fast._commands.state.selection import within
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._storage import dump, snapshot
 from pyraft_fast._tools.replay import states

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
-from pyraft_fast._native._keyspace import Keyspace, KeyTracker
+from pyraft_fast._native._keyspace import Deadlines, Keyspace, KeyTracker
 from pyraft_fast._tools.replay import states
 from pyraft_fast._tools.replay.differences import difference, pack_value
 from pyraft_fast.errors import CommandError
@@ -65,4 +65,4 @@ def test_changed_keys_are_told_apart_from_keys_that_were_only_read() -> None:
     notes.begin()
     data.clear()
     assert notes.touched(data) is None
-    notes.end("clear", data, Keyspace(notes))
+    notes.end("clear", data, Deadlines(notes))

@@ -99,7 +99,7 @@ def test_a_tuple_that_a_handler_took_for_a_key_comes_back(
     for item in snapshot.read_items(f"{FOLDER}/x.dat", disk):
         loaded.load_item(*item)
     assert loaded.data == {key: "long" * 500}
-    assert loaded.deadlines == {key: 5}
+    assert dict(loaded.deadlines) == {key: 5}
 
 
 def test_the_size_is_told_and_no_descriptor_is_left(tmp_path):

@@ -203,7 +203,7 @@ def test_sessions_expire(node: FakeNode) -> None:
     assert writer.line.ask(late) == 1, "an hour behind its time it is known"
     log.time_ms += 2 * once.MINUTE_MS
     assert writer.line.ask("SET k v") == "OK"
-    assert sessions.data == answers.data == sessions.deadlines == {}
+    assert sessions.data == answers.data == dict(sessions.deadlines) == {}
     assert writer.line.ask(late).startswith("-FORGOTTEN ")
     line = writer.once(8, "INCR n")
     assert writer.line.ask(line) == 2

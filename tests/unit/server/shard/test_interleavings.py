@@ -35,7 +35,7 @@ def check_rest(scene: Scene) -> None:
     state, applier = model.states[-1], service.shard.applier
     assert applier.index == model.index
     assert scene.node.store.data == state.data
-    assert scene.node.store.deadlines == state.deadlines
+    assert dict(scene.node.store.deadlines) == state.deadlines
     assert (applier.sessions.copy(), applier.membership) == (state.sessions, state.membership)
     assert (applier.term, applier.time_ms) == (state.term, state.time_ms)
     proposer, front = service.shard.proposer, service.front

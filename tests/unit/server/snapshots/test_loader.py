@@ -88,7 +88,7 @@ def test_keys_keep_their_order_and_deadlines(tmp_path: Path, may_end: threading.
         may_end.set()
         eventually(lambda: node.engine.applied_index == INDEX)
         assert list(node.data.items()) == [(key, value) for key, _, value, _ in items]
-        assert node.store.deadlines == {key: due for key, *_, deadline in items if deadline}
+        assert dict(node.store.deadlines) == {key: due for key, *_, deadline in items if deadline}
 
 
 @pytest.mark.from_source

@@ -1,0 +1,82 @@
+# The deadlines of a keyspace. Included by _keyspace.pyx.
+
+
+@cython.final
+cdef class Deadlines(DeadlineTable):
+    """Maps keys to deadlines. Its tracker guards and records changes like those of values."""
+
+    cdef KeyTracker tracker
+
+    def __cinit__(self, KeyTracker tracker not None, /):
+        self.tracker = tracker
+
+    cdef inline bint has(self, object key) except -1:
+        return self.arrays.count > 0 and self.find(<PyObject*> key) >= 0
+
+    cdef inline u64 digest_of(self, object key) except? 0:
+        deadline = self.lookup(<PyObject*> key) if self.arrays.count else None
+        return 2 if deadline is None else checked(deadline)
+
+    def __contains__(self, key, /):
+        self.tracker.guard.read(key)
+        return self.has(key)
+
+    def __getitem__(self, key, /):
+        deadline = self.get(key)
+        if deadline is None:
+            raise KeyError(key)
+        return deadline
+
+    def get(self, key, default=None, /):
+        """As `dict.get`."""
+        self.tracker.guard.read(key)
+        deadline = self.lookup(<PyObject*> key)
+        return default if deadline is None else deadline
+
+    def keys(self, /):
+        """A list of the keys, in an order that differs from node to node."""
+        self.tracker.guard.walk()
+        return [key for key, _ in self.items()]
+
+    def __iter__(self):
+        return iter(self.keys())
+
+    def __setitem__(self, key, deadline, /):
+        cdef KeyTracker tracker = self.tracker
+        tracker.check_change(key)
+        if tracker.keeping() and not (is_name(key) and nature(deadline) == PLAIN):
+            tracker.stored.checker.settle(key, deadline)  # raises TypeError
+        self.put(plain_name(key), deadline)
+        if tracker.noting():
+            tracker.write(key)
+            if tracker.touched_keys is not None:
+                tracker.touched_keys[key] = True
+
+    def __delitem__(self, key, /):
+        if not self.discard(key):
+            self.tracker.check_change(key)
+            raise KeyError(key)
+
+    cpdef bint discard(self, object key) except -1:
+        """Remove a key's deadline, and return whether it had one."""
+        self.tracker.guard.read(key)
+        cdef Py_ssize_t number = self.find(<PyObject*> key) if self.arrays.count else -1
+        if number < 0:
+            return False
+        self.tracker.check_change(key)
+        self.remove_at(number)
+        if self.tracker.noting():
+            self.tracker.write(key)
+        return True
+
+    def take_all(self, /):
+        """Remove all deadlines. Returns them as a table, which the caller may free in steps."""
+        cdef Deadlines taken = Deadlines(KeyTracker())
+        self.exchange(taken)
+        return taken
+
+    def exchange(self, Deadlines other not None, /):
+        """Swap contents. The caller has just done that with the values, so it is allowed to."""
+        self.tracker.exchange(self, other)
+        other.tracker.exchange(other, self)
+        self.swap(other)

@@ -1,0 +1,59 @@
+# Frees large values a few elements at a time. Included by _keyspace.pyx.
+#
+# A container is emptied only while nothing else refers to it. Otherwise we merely let go of it, so
+# a program or a reply that still holds it sees no change.
+
+from gc import get_referents
+
+cdef enum:
+    FREED_AT_ONCE_MAX = 1024  # values
+
+cdef object _popitem = dict.popitem
+cdef object _deque_pop = deque.pop
+cdef object _deque_length = deque.__len__
+
+
+def is_slow_to_free(value, /):
+    """Whether a stored value is worth freeing in steps."""
+    if is_fixed(<PyObject*> value) or nature(value) != HOLDER:
+        return False
+    return survey(value, FREED_AT_ONCE_MAX, FREED_AT_ONCE_MAX).values_left < 0
+
+
+def free_some(list garbage not None, Py_ssize_t count, /):
+    """Free about `count` elements. `garbage` is a stack of the values that are left."""
+    while garbage and count > 0:
+        value = garbage.pop()
+        count -= 1
+        if refs_of(<PyObject*> value) == 1:
+            count -= take_apart(value, garbage)
+
+
+cdef Py_ssize_t take_apart(object value, list garbage) except -1:
+    """Free some elements, and push the rest of the work. Returns how many were freed."""
+    cdef Py_ssize_t size, count
+    if PyDict_Check(value) or PyList_Check(value) or isinstance(value, (Ranks, DeadlineTable)):
+        size = len(value)
+    else:
+        size = _deque_length(value) if isinstance(value, deque) else 0
+    if size == 0:
+        garbage += get_referents(value)  # such as the two parts of a sorted set
+        return 0
+    garbage.append(value)
+    count = min(size, FREED_AT_ONCE_MAX)
+    if isinstance(value, Ranks):
+        value.delete(size - count, size)
+    elif isinstance(value, DeadlineTable):
+        value.discard_some(count)
+    else:
+        for _ in range(count):
+            element = pop_last(value)
+            if not is_fixed(<PyObject*> element) and not is_packed(<PyObject*> element):
+                garbage.append(element)
+    return count
+
+
+cdef inline object pop_last(object container):
+    if PyDict_Check(container):
+        return _popitem(container)[1]
+    return container.pop() if PyList_Check(container) else _deque_pop(container)

@@ -1,0 +1,34 @@
+from cpython.object cimport PyObject
+from libc.stdint cimport int64_t, uint32_t
+
+cdef packed struct Entry:
+    PyObject* key
+    int64_t deadline
+    uint32_t hash
+    uint32_t next  # in its bucket
+    uint32_t place  # in its heap
+
+cdef struct Numbers:  # an array of numbers of entries
+    uint32_t* items
+    size_t count
+    size_t capacity
+
+cdef struct Arrays:
+    Entry* entries
+    size_t count
+    size_t capacity
+    Numbers buckets
+    size_t mask
+    Numbers heaps[2]
+
+
+cdef class DeadlineTable:
+    cdef Arrays arrays
+    cdef dict oversized
+
+    cdef Py_ssize_t find(self, PyObject* key) except -2
+    cdef object deadline_at(self, size_t number)
+    cdef object lookup(self, PyObject* key)
+    cdef int put(self, object key, object deadline) except -1
+    cdef int remove_at(self, size_t number) except -1
+    cdef void swap(self, DeadlineTable other) noexcept
