@@ -6,8 +6,9 @@ answers anybody, and stalls (`upgrades.apply_stall`): it fetches the data from a
 asks its operator if no node has them. A single node exits.
 
 A single node only warns if an unchanged plain handler may be the cause. Programs written for pyraft
-call `time.time()` in handlers, and must keep starting. Under `pyraft-fast dev` it exits all the
-same, since an edit is the likely cause. There, edited handlers may replay the recorded entries.
+call `time.time()` in handlers, and must keep starting. It exits all the same with
+`--on-divergence stop`, and under `pyraft-fast dev`, where an edit is the likely cause. There,
+edited handlers may replay the recorded entries.
 """
 
 from __future__ import annotations
@@ -167,15 +168,18 @@ class OutcomeLog:
         is_edited = any(
             f":{key}".endswith(f":{name}") for key in versions.on_trial for name in names
         )
-        only_warns = is_plain and not (is_edited or versions.has_others or is_under_dev())
+        is_strict = self._settings.on_divergence == "stop" or is_under_dev()
+        only_warns = is_plain and not (is_edited or is_strict or versions.has_others)
         if not (versions.may_accept or only_warns):
             self._stall_after(index, text, EDIT_CURE if is_edited else CURE)
             return False
         if what not in self._warned:
             self._warned.add(what)
+            advice = ". With --on-divergence stop, the node would not have started"
             self._host.log_warn(
                 f"{text}, so acknowledged data have changed; a write handler must depend on "
                 "nothing but its arguments and the data (see node.now() and node.random)"
+                + ("" if versions.may_accept else advice)
             )
         return True
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from typing import Any
 
@@ -131,3 +132,21 @@ def test_a_suspension_outlasts_the_rise_that_counts_sources(
         client.call("raft.upgrade")
         assert store.agreement.commands["deposit"].source
         assert "suspended" in client.send("deposit").error
+
+
+@pytest.mark.parametrize("action", ["repair", "stop"])
+def test_a_single_node_can_refuse_a_replay_with_another_setting(
+    action: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    prepare = bank(lambda node, words: node.call("incrby", "cents", os.environ["DEPOSIT"]))
+    monkeypatch.setenv("DEPOSIT", "100")
+    with Cluster(1, prepare=prepare, on_divergence=action) as cluster:
+        node = cluster.leader()
+        cluster.client().call("deposit")
+        cluster.kill(node)
+        monkeypatch.setenv("DEPOSIT", "120")
+        cluster.simulation.diverging.struck = cluster.now  # so the alarm is not a false one
+        node.may_fail = True
+        cluster.start(node)
+        cluster.run_until(lambda: node.fatal or node.is_ready)
+        assert ("another outcome" in str(node.fatal)) == (action == "stop")
