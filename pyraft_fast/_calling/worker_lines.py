@@ -253,6 +253,7 @@ class WorkerLines:
 
     def __init__(self, connect: Callable[[], socket.socket]) -> None:
         self.trouble: str | None = "it is starting"  # why the node takes no calls, if so
+        self.has_missed_node = False  # a call has found none
         self._connect = connect
         self._loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
@@ -279,6 +280,7 @@ class WorkerLines:
 
     def no_node(self, why: str | None = None) -> TryAgain:
         """The error for a call that has found no node."""
+        self.has_missed_node = True
         return TryAgain(f"this server's node is not ready ({self.trouble or why})")
 
     def _has_room(self) -> bool:

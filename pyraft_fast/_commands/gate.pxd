@@ -48,7 +48,7 @@ cdef class Gate:
     cdef public bint is_making_room
     cdef public bint is_eviction_late
     cdef public double paused_until
-    cdef public bint pauses_all
+    cdef public bint pauses_all, holds_handlers
 
     @cython.locals(route=Route, is_served=bint)
     cpdef admit(self, Caller caller, Signature command, words)

@@ -151,6 +151,7 @@ class Gate:
         self.is_eviction_late = False  # a write has waited for that in vain
         self.paused_until = 0.0  # by CLIENT PAUSE
         self.pauses_all = False  # CLIENT PAUSE holds reads as well as writes
+        self.holds_handlers = False  # their writes wait, whoever sends them; see `relay.farewell`
 
     def admit(self, caller: Caller, command: Signature | None, words: Any) -> Verdict:
         """Return None if the command may run now, WAIT, or the error that refuses it.
@@ -188,7 +189,7 @@ class Gate:
         # and node 1 did not, their data would differ. So one node's state counts only below.
         if caller.is_nested:
             return None
-        if self.closed is not None or self.loading or self.paused_until:
+        if self.closed is not None or self.loading or self.paused_until or self.holds_handlers:
             verdict = self._check_availability(caller, command, words)
             if verdict is not None:
                 return verdict
@@ -218,6 +219,8 @@ class Gate:
                 return self.closed
             if self.loading:
                 return self.wait(caller, still_loading(), caller.wait_seconds)
+        if self.holds_handlers and command.write and command.spec.source is Source.HANDLER:
+            return WAIT
         if self.paused_until and self._is_paused(caller, command, words):
             return WAIT
         return None

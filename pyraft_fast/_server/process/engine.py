@@ -54,6 +54,7 @@ from pyraft_fast._server.process import forks, node_status, startup, usage
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
 from pyraft_fast._server.process.service import NodeService, WorkerPort
+from pyraft_fast._server.process.shutdown import needs_last_snapshot
 from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._server.snapshots.backups import STUCK_SECONDS_MAX
 from pyraft_fast._storage.lock import lock_folder
@@ -716,6 +717,26 @@ class Engine:
     def step_down(self) -> Future:
         """Hand leadership to the best successor. Priorities may bring it back."""
         return self._ask("transfer", "")
+
+    def hold_handlers(self, holds: bool) -> None:
+        """Make new writes of the program's handlers wait, or let them go on."""
+
+        def hold(service: NodeService) -> None:
+            service.front.gate.holds_handlers = holds
+
+        self._in_loop_soon(Future(("hold",)), hold)
+
+    def save_for_next_release(self) -> Future:
+        """Write the snapshot that a clean stop would write now, if any."""
+        future = Future(("snapshot",))
+
+        def save(service: NodeService) -> None:
+            if needs_last_snapshot(service.shard):
+                service.saving.want(future, None)
+            else:
+                future.set(None)
+
+        return self._in_loop_soon(future, save)
 
     def status(self) -> Future:
         """Ask consensus for its status, as a dict."""

@@ -40,6 +40,11 @@ def refusal() -> TryAgain:
     return TryAgain("the node is stopping; the command was not executed")
 
 
+def needs_last_snapshot(shard: Shard) -> bool:
+    """Whether a snapshot would spare the next program a replay of this one's commands."""
+    return shard.saving.replay_needs_program and shard.state.is_whole() and not shard.stall
+
+
 class ShutdownHost(Protocol):
     """The parts of `NodeService` that a shutdown uses."""
 
@@ -153,9 +158,8 @@ class ShutdownSequence:
 
     def _write_last(self) -> None:
         """Write a last snapshot if needed, so that a newer program replays no old commands."""
-        service, shard = self._service, self._shard
-        is_needed = self._saving.replay_needs_program and self._state.is_whole() and not shard.stall
-        service.writes_last = is_needed and self._link.process is not None
+        service = self._service
+        service.writes_last = needs_last_snapshot(self._shard) and self._link.process is not None
         if not service.writes_last:
             self._end()
         elif self._saving.writer.busy:

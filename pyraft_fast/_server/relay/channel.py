@@ -4,6 +4,8 @@ From a client:
 
     hello FILES TIME [REQUEST]        its `CodeStamp`; the node moves if that is newer code.
                                       With `dedicated`, also its `Request` for a new process
+    waiting                           it was not admitted, and needs the node now
+    superseded                        it has an older release than the node; see `succession`
     catch_up ID                       answer once the node has every acknowledged write
     sync ID                           the same for the client's copy of the machines
     goodbye                           it stops; a dedicated node hangs up, or stops with its server
@@ -13,7 +15,8 @@ From the owner:
 
     admission IS_ADMITTED             answers a REQUEST; if false, wait for the next owner
     answer ID ERROR                   the request is done, unless there is an error line
-    status INFO                        the node's role and members
+    status INFO                       the node's role and members. Only an owner that includes
+                                      `is_superseded` knows `waiting` and `superseded`
     begin, items, history, loaded     a new copy of the machines; see `journal`
     updates CLOCK UPDATES             changes to that copy
     leaving OUTDATED                  the node is about to stop; OUTDATED: let others take over

@@ -9,17 +9,19 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from functools import wraps
+from functools import cache, wraps
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.fingerprint import LIBRARY_FOLDERS
 from pyraft_fast._storage.names import is_node_file
 
 SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
 LOADED_FILES_MAX: Final = 50_000  # further ones are not watched
 LATER_FILES_MAX: Final = 5_000  # the same for files that are read after the import
 WRITING: Final = os.O_WRONLY | os.O_RDWR
-# These raise no audit event.
+# These raise no audit event, and nothing else shows that an import has looked for an optional file.
 EXISTENCE_TESTS: Final = (
     (os.path, "exists"),
     (os.path, "isfile"),
@@ -52,10 +54,12 @@ def module_globals() -> Iterator[tuple[str, dict[str, Any]]]:
 def stamp_code() -> CodeStamp:
     """Describe the modules that this process has imported."""
     files = {}
+    resolve = cache(os.path.realpath)
     for name, variables in module_globals():
         path = variables.get("__file__")
         if isinstance(path, str) and (version := _version_of(path)):
-            files[name] = version
+            # Release folders may share their unchanged files, as hard links.
+            files[name] = f"{version} {resolve(os.path.dirname(path))}"
     return CodeStamp(files, time.monotonic())
 
 
@@ -102,6 +106,7 @@ class LoadedFiles:
         self._later_versions: dict[str, str | None] = {}  # None once it has written the file
         self._listings: dict[str, set[str]] = {}  # by folder
         self._written: set[str] = set()
+        self._links: dict[str, str] = {}  # see `note_links`
 
         def on_event(event: str, arguments: tuple[Any, ...]) -> None:
             if event == "exec":
@@ -189,6 +194,22 @@ class LoadedFiles:
         if path not in self._versions and len(self._versions) < LOADED_FILES_MAX:
             self._versions[path] = _version_of(path)
 
+    def note_links(self) -> None:
+        """Note the links, such as `current`, that lead to the imported files from a folder above.
+
+        A program that resolves a path opens the file by a name in which the link does not appear.
+        """
+        files = {
+            Path(path) for path in self._versions.copy() if not path.startswith(LIBRARY_FOLDERS)
+        }
+        folders = {folder for file in files for folder in file.parents}
+        targets = set(map(str, files | folders))
+        for folder in folders:
+            with contextlib.suppress(OSError), os.scandir(folder) as entries:
+                for entry in islice(entries, LOADED_FILES_MAX):
+                    if entry.is_symlink() and (target := os.path.realpath(entry)) in targets:
+                        self._links[entry.path] = target
+
     def changed_for(self, worker: CodeStamp) -> str:
         """A file that has changed, if that worker has started after this process. Otherwise ""."""
         if worker.taken_at < self._began_at:
@@ -196,6 +217,9 @@ class LoadedFiles:
         for path, version in self._versions.copy().items():
             if path not in self._written and _version_of(path) != version:
                 return path
+        for link, target in self._links.copy().items():
+            if os.path.realpath(link) != target:
+                return link
         for path, later_version in self._later_versions.copy().items():
             # A file that is gone may be an upload that a task has dealt with.
             if later_version is not None and _version_of(path) not in (later_version, ""):

@@ -115,8 +115,9 @@ class DedicatedProcess:
                 return False
             self._report_and_wait(Outcome.STARTED)  # a worker hangs up once it has connected
             while not node.join(POLL_SECONDS):
-                if self._succession is not None and self._succession.is_due.is_set():
-                    self._succession.hand_over(lambda: node.shutdown_flag, self._stop_node)
+                succession = self._succession
+                if succession and succession.is_due.is_set() and not node.shutdown_flag:
+                    succession.hand_over(lambda: node.shutdown_flag, self._stop_node)
         return node.exit_status == 0
 
     def _report_and_wait(self, outcome: Outcome) -> None:
@@ -154,6 +155,7 @@ class DedicatedProcess:
             importing.postpone_start = None
             importing.imported_nodes.clear()
             self._files.importing_thread = None
+        self._files.note_links()
         node = self._node
         if node is None:
             request = self._request

@@ -14,15 +14,17 @@ from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp
 from pyraft_fast._server.relay.dedicated import Request
 from pyraft_fast._server.relay.family import is_trusted
+from pyraft_fast._server.relay.farewell import see_off
 from pyraft_fast._server.relay.journal import Follower, Journal
 from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL
-from pyraft_fast._server.relay.succession import Succession
+from pyraft_fast._server.relay.succession import Standing, Succession, Worker
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 
 STATUS_SECONDS: Final = 0.2
 CLOSE_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
 REPLACING: Final = "a new process is importing the program, and will take over the node"
+OVERLAPPING: Final = "the web server has workers of a newer release; it may be reloading"
 NO_WORKERS: Final = "the web server has no workers; it may be reloading"
 
 
@@ -62,15 +64,17 @@ class Owner:
         self._newer_code: CodeStamp | None = None  # to which the node moves
         self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
+        self._farewell: asyncio.Task[None] | None = None
         self.note_reload()
 
-    def admit(self, code: CodeStamp, request: Request | None) -> bool:
-        """Whether a new client may use this node. If it has newer code, the node begins to move."""
+    def admit(self, client: ClientChannel, code: CodeStamp, request: Request | None) -> bool:
+        """Whether a new client may use this node. If it has newer code, the node will move."""
         if self._succession is not None:
-            if not self._succession.check_worker(code, request):
-                return True
-            self._newer_code = self._newer_code or code
-            return False
+            worker = self._succession.meet(code, request)
+            if request is not None or worker.change:  # and not a child that the node has forked
+                client.worker = worker
+                self._end_farewell()
+            return not worker.change
         if not self._is_newer(code):
             return True
         self._newer_code = code
@@ -80,20 +84,28 @@ class Owner:
 
     def is_outdated(self, started_at: float) -> bool:
         """Whether a client of that age must leave the lock to another process."""
-        if self._succession is not None and self._succession.has_successor:
-            return True
+        if self._succession is not None:
+            newer = [one.started_at for one in self.clients if one.worker and one.worker.change]
+            return self._succession.has_successor or started_at < min(newer, default=0.0)
         return self._newer_code is not None and started_at < self._newer_code.taken_at
 
     def note_reload(self) -> None:
-        """Keep a rollout from taking a dedicated node's readiness for that of the next release."""
-        if self._succession is None:
+        """Let a dedicated node follow its workers, and say so to a rollout's readiness probe."""
+        if self._succession is None or self.is_leaving:
             return
+        workers = self._workers()
+        self._succession.follow(workers)
         if self._succession.is_due.is_set():
             self.engine.reloading = REPLACING
-        elif any(client.is_worker and not client.is_done for client in self.clients):
+        elif any(worker.change for worker in workers):
+            self.engine.reloading = OVERLAPPING
+        elif workers:
             self.engine.reloading = ""
         else:
             self.engine.reloading = NO_WORKERS
+
+    def _workers(self) -> list[Worker]:
+        return [client.worker for client in self.clients if client.worker and not client.is_done]
 
     def report(self) -> None:
         """Update and send the node's status now, and regularly as long as there are clients."""
@@ -111,6 +123,9 @@ class Owner:
             "level": self.journal.store.level,
             "is_established": self._is_takeover or self.engine.has_been_ready,
         }
+        if self._succession is not None:
+            status["is_superseded"] = self._succession.is_superseded
+            status["is_saving"] = self._farewell is not None and not self._farewell.done()
         data = frame("status", status)
         for client in self.clients:
             if client.has_space.is_set():
@@ -122,23 +137,20 @@ class Owner:
             self._is_server_done = True
         if self.resign_if_unused():
             return  # it stays until the node has stopped
-        if self._is_dedicated and self._are_clients_done() and self._can_step_down():
-            # We cannot tell whether new workers will follow. If not, the server's container may
-            # end right after this worker, and kill a leader that has had no time to hand over.
-            close = client.transport.close
-            self.engine.step_down().add_done_callback(lambda _: soon(client.loop, close))
-        else:
-            client.transport.close()
+        if client.worker is None or self._workers():
+            client.hang_up()
+            return
+        self._end_farewell()
+        self._farewell = client.loop.create_task(see_off(self.engine, client.pid, client.hang_up))
+        self._farewell.add_done_callback(lambda _: client.hang_up())
 
-    def _are_clients_done(self) -> bool:
-        return all(client.is_done for client in self.clients)
-
-    def _can_step_down(self) -> bool:
-        return self.engine.role == "leader" and len(self.engine.members.members) > 1
+    def _end_farewell(self) -> None:
+        if self._farewell is not None:
+            self._farewell.cancel()
 
     def resign_if_unused(self) -> bool:
         """Stop the node if the server itself and all others are done. Returns whether they are."""
-        is_unused = self._is_server_done and self._are_clients_done()
+        is_unused = self._is_server_done and all(client.is_done for client in self.clients)
         if is_unused:
             self.resign()
         return is_unused
@@ -152,6 +164,7 @@ class Owner:
     async def close(self, ended: tuple[int, str] | None) -> None:
         """Disconnect the clients. With `ended`, an exit status and its reason, they stop too."""
         self._port.stop_accepting()
+        self._end_farewell()
         for client in self.clients:
             if ended is not None:
                 client.send(frame("ended", *ended))
@@ -171,15 +184,19 @@ class ClientChannel(Channel):
         super().__init__()
         self._owner = owner
         self._follower: Follower | None = None
-        self._started_at = 0.0  # by its `CodeStamp`
+        self.started_at = 0.0  # by its `CodeStamp`
         self._is_held = False  # its calls must not meet this node's older code
         self.pid = 0
-        self.is_worker = False  # of a dedicated node, and not a child that the node has forked
+        self.worker: Worker | None = None  # if it is one of a dedicated node
         self.is_done = False  # it has said goodbye
 
     def announce_leave(self) -> None:
         """Tell the client that the node stops, and whether another one has newer code."""
-        self.send(frame("leaving", self._owner.is_outdated(self._started_at)))
+        self.send(frame("leaving", self._owner.is_outdated(self.started_at)))
+
+    def hang_up(self) -> None:
+        if self.transport is not None:
+            self.transport.close()
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
@@ -201,16 +218,25 @@ class ClientChannel(Channel):
 
     def on_hello(self, files: dict[str, str], taken_at: float, request: str = "") -> None:
         owner = self._owner
-        self._started_at = taken_at
+        self.started_at = taken_at
         if owner.is_leaving:
             self.announce_leave()
         else:
             decoded = Request.decode(request) if request else None
-            self._is_held = not owner.admit(CodeStamp(files, taken_at), decoded)
+            self._is_held = not owner.admit(self, CodeStamp(files, taken_at), decoded)
         if request:
-            self.is_worker = True
             self.send(frame("admission", not self._is_held and not owner.is_leaving))
-        owner.note_reload()
+        owner.report()
+
+    def on_waiting(self) -> None:
+        if self.worker is not None and self.worker.change:
+            self.worker.standing = Standing.WAITING
+            self._owner.note_reload()
+
+    def on_superseded(self) -> None:
+        if self.worker is not None and not self.worker.change:
+            self.worker.standing = Standing.OLDER
+            self._owner.note_reload()
 
     def on_catch_up(self, number: int) -> None:
         def answer(done: Future) -> None:

@@ -7,7 +7,7 @@ When a client has newer code, as after a reload, the owner's second thread stops
 the process a client. An old worker may live on for long, for example while it serves a stream.
 
 With `dedicated`, the process that wins the lock starts a new interpreter as the owner, and remains
-a client. If that cannot import the node, the process runs the node itself.
+a client. If that cannot import the node in this worker's release, the worker runs the node itself.
 
 A forked child of a process that had started the node is a client from its first call on. It never
 takes over, since it has inherited the node in whatever state the fork found it.
@@ -42,6 +42,7 @@ from pyraft_fast._server.relay.code_stamp import CodeStamp, stamp_code
 from pyraft_fast._server.relay.dedicated import Interpreter, Launch, Request
 from pyraft_fast._server.relay.journal import Journal
 from pyraft_fast._server.relay.links import LocalLink, OwnerLink
+from pyraft_fast._server.relay.own_release import OwnRelease
 from pyraft_fast._server.relay.owner import Owner
 from pyraft_fast._server.relay.program import NotImportable, describe_program
 from pyraft_fast._server.relay.remote import RemoteNode
@@ -123,6 +124,7 @@ class SharedNode:
         self._request: Request | None = None  # for a dedicated process
         self._is_dedicated = node.engine.settings.dedicated
         self._code = stamp_code()
+        self._release = OwnRelease()
         self._folder = node.engine.settings.folder
         self._server_pid = family.server_pid()
         self._forsaken: list[object] = []  # what a fork has left us; it must never be finalized
@@ -220,7 +222,12 @@ class SharedNode:
 
         Returns the connection to that process, if there is one. Raises StartError and ConfigError.
         """
-        if self._request is not None:
+        if self._request is not None and is_takeover and self._is_superseded():
+            self._node.log_warn(
+                "the node runs in a worker until the next reload, because a dedicated process "
+                "would import another release than this worker has"
+            )
+        elif self._request is not None:
             try:
                 return self._launch(self._request._replace(is_takeover=is_takeover))
             except NotImportable as error:
@@ -231,6 +238,9 @@ class SharedNode:
                 )
         self._own(is_takeover)
         return None
+
+    def _is_superseded(self) -> bool:
+        return self._release.is_superseded or self._is_newer(stamp_code())
 
     def _find(self) -> socket.socket | None:
         """Connect to the owner, or lock the folder and return None.
@@ -456,8 +466,19 @@ class SharedNode:
     def _follow(self, remote: RemoteNode, connection: socket.socket) -> None:
         """Use this owner until it ends."""
 
+        def on_status(status: dict[str, Any]) -> None:
+            remote.report(status)
+            answer = self._release.answer(status, remote.lines.has_missed_node)
+            if answer and self._link is not None:
+                self._link.send(frame(answer))
+
+        def on_admission(is_admitted: bool) -> None:
+            remote.note_admission(is_admitted)
+            self._release.note_admission(is_admitted)
+
         async def connect() -> OwnerLink:
-            link = self._link = OwnerLink(remote.mirror, remote.report, remote.note_admission)
+            self._release.meet_owner()
+            link = self._link = OwnerLink(remote.mirror, on_status, on_admission)
             loop = asyncio.get_running_loop()
             await loop.connect_accepted_socket(lambda: link, connection)
             request = [] if self._request is None else [json.dumps(self._request)]
@@ -489,7 +510,7 @@ class SharedNode:
         if not self._is_dedicated:
             node.log_info(f"process {os.getpid()} takes over the node")
         elif is_running(self._server_pid):
-            node.log_info(f"process {os.getpid()} starts a new process for the node")
+            node.log_info(f"process {os.getpid()} starts the node again")
         else:
             node.log_warn(f"the node has ended with its server, process {self._server_pid}")
             node.shutdown()
@@ -524,8 +545,15 @@ class SharedNode:
             return
         if self._is_dedicated:
             link.send(frame("goodbye"))
-            link.loop.call_later(GOODBYE_SECONDS_MAX, link.transport.abort)
+            link.loop.call_later(GOODBYE_SECONDS_MAX, self._give_up_goodbye, link)
         else:
+            link.transport.abort()
+
+    def _give_up_goodbye(self, link: OwnerLink) -> None:
+        """Like a clean stop, wait for a snapshot as long as the node keeps saying that it saves."""
+        if self._remote is not None and self._remote.status.pop("is_saving", False):
+            link.loop.call_later(GOODBYE_SECONDS_MAX, self._give_up_goodbye, link)
+        elif link.transport is not None:
             link.transport.abort()
 
     # Stopping

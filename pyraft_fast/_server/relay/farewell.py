@@ -1,0 +1,40 @@
+"""Prepares a dedicated node for its end when its last worker leaves.
+
+We cannot tell whether new workers will follow. If not, a container or systemd may kill this process
+as soon as the server has ended. So that worker waits while the node does what a clean stop does:
+it hands over leadership, and writes a snapshot if its log needs the program's handlers. Further
+writes of handlers would need another one, so they wait until the server has had time to end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast._ipc.loop import value_of
+from pyraft_fast._platform import is_running
+from pyraft_fast._server.process.engine import Engine
+
+SNAPSHOTS_MAX: Final = 2  # the first may miss the writes that were under way
+POLL_SECONDS: Final = 0.1
+HOLD_SECONDS: Final = 1.5  # that a server may need to end, after its last worker
+EXIT_SECONDS_MAX: Final = 3.0  # that this worker may need to end
+
+
+async def see_off(engine: Engine, worker_pid: int, hang_up: Callable[[], None]) -> None:
+    """Call `hang_up` once the node may be killed. Cancel this if another worker arrives."""
+    engine.hold_handlers(True)
+    try:
+        if engine.role == "leader" and len(engine.members.members) > 1:
+            await value_of(engine.step_down())
+        for _ in range(SNAPSHOTS_MAX):
+            await value_of(engine.save_for_next_release())
+        hang_up()
+        loop = asyncio.get_running_loop()
+        until = loop.time() + EXIT_SECONDS_MAX
+        while is_running(worker_pid) and loop.time() < until:
+            await asyncio.sleep(POLL_SECONDS)
+        await asyncio.sleep(HOLD_SECONDS)
+    finally:
+        engine.hold_handlers(False)
