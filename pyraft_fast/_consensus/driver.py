@@ -562,12 +562,14 @@ class Driver:
             self._resender.now()
 
     def address_of(self, nid: str) -> str:
-        """The address of `nid`, or "". A new node knows its leader only as a caller at first."""
+        """The address of `nid`, or "". A greeting is more recent than the membership."""
+        if nid == self._me.nid:
+            return self._me.addr
+        caller = self.callers.get(nid)
+        if caller is not None:
+            return caller.addr
         member = self.raft.membership.get(nid)
-        if member is not None:
-            return member.addr
-        caller = self._server.callers().get(nid)
-        return "" if caller is None else caller.addr
+        return "" if member is None else member.addr
 
     def queued_bytes(self, nid: str) -> int:
         """Bytes that wait on the link to `nid`."""

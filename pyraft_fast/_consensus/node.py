@@ -26,8 +26,11 @@ from pyraft_fast._consensus.log.writer import ALWAYS, CallJob, LogWriter
 from pyraft_fast._consensus.membership import rollback_detector
 from pyraft_fast._consensus.membership.announcer import Announcer
 from pyraft_fast._consensus.membership.control import Control
+from pyraft_fast._consensus.membership.id_claims import IdClaims
+from pyraft_fast._consensus.membership.idle_data import refusal_to_found
 from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, Probe, ProbeReply
 from pyraft_fast._consensus.membership.other_clusters import OtherClusters
+from pyraft_fast._consensus.membership.relocation import Relocation
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of
 from pyraft_fast._consensus.promise_file import PromiseFile
@@ -119,6 +122,8 @@ class ConsensusNode:
         self.server = PeerServer(self)
         self.links = PeerLinks(self, self._rng)
         self._other_clusters = OtherClusters(self.log)
+        self._relocation = Relocation(settings, system.disk)
+        self._id_claims = IdClaims()
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_ending = False
 
@@ -155,15 +160,21 @@ class ConsensusNode:
             settings.election_ms[0],
             disk,
         )
-        driver = self._run(recovered, promises)
+        raft = make_raft(settings, recovered, self._rng, promises.former_ms, promises.allowed_ms)
+        await self._relocation.begin(raft.membership, raft.incarnation)
+        driver = self._run(recovered, raft)
         driver.raft.term_skip = rollback_detector.term_skip(driver.raft, start)
-        control = self._control = Control(driver, self)
+        control = self._control = Control(driver, self, self._relocation.met)
         self._spawn(promises.lower())
         self._watch = FileWatch(driver, recovered.wal, settings.folder, settings.nid, self._lock)
         self._spawn(self._watch.run())
         if settings.replace_after_seconds:
             self._spawn(replace_silent(driver, settings.replace_after_seconds))
-        await Announcer(driver, control, self, settings, self.links, self._other_clusters).run()
+        announcer = Announcer(
+            driver, control, self, settings, self.links, self._other_clusters, self._relocation
+        )
+        self._spawn(announcer.watch_former_address())
+        await announcer.run()
 
     async def _find_cluster(self, found: recovery.FolderContents) -> None:
         settings, system = self._settings, self._system
@@ -178,9 +189,13 @@ class ConsensusNode:
         lost = await loop.run_in_executor(None, recovery.lost_log, settings, system.disk)
         if self._lock is not None and not self._lock.is_in_place:  # this process was restarted
             raise StartError(f"the files in {settings.folder} were removed while the node ran")
+        if lost:
+            refusal: StartError | None = recovery.refuse_founding(lost)
+        else:
+            refusal = await loop.run_in_executor(None, refusal_to_found, settings, system.disk)
         if not settings.others:
-            if lost:
-                raise recovery.refuse_founding(lost)
+            if refusal is not None:
+                raise refusal
             if settings.observer:
                 raise StartError(
                     "a node without a vote cannot found a cluster: name a member of one with -e"
@@ -193,7 +208,7 @@ class ConsensusNode:
         joiner = self._joiner = Joiner(self.identity, settings, self._rng, self.log, auth=self.auth)
         if lost:
             self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
-        verdict = await joiner.run(recovery.refuse_founding(lost) if lost else None)
+        verdict = await joiner.run(refusal)
         if isinstance(verdict, Bootstrap):
             count = verdict.voters
             self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")
@@ -212,7 +227,7 @@ class ConsensusNode:
             None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation
         )
 
-    def _run(self, recovered: recovery.RecoveredState, promises: PromiseFile) -> Driver:
+    def _run(self, recovered: recovery.RecoveredState, raft: Raft) -> Driver:
         """Become a running member, now that the files have been read."""
         settings = self._settings
         for note in recovered.warnings:
@@ -224,7 +239,6 @@ class ConsensusNode:
         )
         warn = partial(self.log, logging.WARNING)
         disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
-        raft = make_raft(settings, recovered, self._rng, promises.former_ms, promises.allowed_ms)
         raft.has_waiters = self._publisher.has_waiters
         parts = DriverParts(
             raft,
@@ -344,6 +358,8 @@ class ConsensusNode:
             value = status_of(self._driver, self.identity, self._settings.fsync, self.links.is_up)
             value["links_unproven"] = self.server.unproven()
             value["other_clusters"] = self._other_clusters.addresses()
+            membership = self._driver.raft.membership
+            value["ids_claimed"] = self._id_claims.describe(membership, self._poller.time())
         value["credentials"] = [] if self.auth is None else self.auth.info()
         return value
 
@@ -453,11 +469,20 @@ class ConsensusNode:
         refusal = judge_hello(identity, hello, removed)
         if refusal is not None or driver is None:
             return refusal
-        return driver.judge(hello)
+        refusal = driver.judge(hello)
+        member = driver.raft.membership.get(hello.caller.nid)
+        if refusal is not None and member and member.incarnation == hello.caller.incarnation:
+            self._id_claims.refused(member, hello.caller.addr, self._poller.time())
+        return refusal
+
+    def may_dial(self, address: str) -> bool:
+        """Whether a link may be opened to `address`."""
+        return self._relocation.allows(address)
 
     def caller_up(self, caller: Caller) -> None:
         """A member opened its link to this node."""
         if self._driver is not None:
+            self._relocation.met(caller.nid, caller.addr)
             self._driver.caller_up(caller)
 
     def peer_frame(self, caller: Caller, frame: Frame) -> None:

@@ -13,7 +13,7 @@ import os
 import time
 from typing import Final
 
-from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._storage.names import NodeFile, nids
 from pyraft_fast.errors import StartError
 
 LOCK_SECONDS: Final = 2.0  # how long to wait for a stopping node to release its folder
@@ -84,6 +84,11 @@ def is_in_use(folder: str, nid: str) -> bool:
     if lock >= 0:
         os.close(lock)
     return False
+
+
+def idle_nids(folder: str, files: list[str]) -> list[str]:
+    """The ids of the nodes that have a log among a folder's `files`, and are not running."""
+    return [nid for nid in nids(files) if not is_in_use(folder, nid)]
 
 
 class HeldLock:

@@ -14,6 +14,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>....kept                                 a file that was in the way, and is not used
     raft_<nid>.lock                                    locked while the node runs
     raft_<nid>.manifest                                which segment is the newest
+    raft_<nid>.moved                                   the members' addresses before a move
     raft_<nid>.program                                 which program applied the log
     raft_<nid>.outcomes, raft_<nid>.outcomes.old       the outcomes of the log's entries
     raft_<nid>.discarded.dat                           the data that a repair replaced
@@ -68,6 +69,7 @@ class NodeFile(Enum):
     LOAD = "load"
     LOCK = "lock"
     MANIFEST = "manifest"
+    MOVED = "moved"
     PROGRAM = "program"
     PROMISE = "promise"
     RECOVER = "recover"

@@ -217,7 +217,8 @@ def _print_next_steps(
     out.write(f"Let others join:   {others}   (in an empty folder)\n")
     out.write(
         "Add the nodes' usual flags, such as those for passwords, the secret and TLS. If they ran "
-        "a program of yours, start that in place of pyraft-fast.\n"
+        "a program of yours, start that in place of pyraft-fast. This node votes now, so leave out "
+        "--observer.\n"
     )
     with contextlib.suppress(OSError):
         out.flush()

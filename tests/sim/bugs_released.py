@@ -1,4 +1,4 @@
-"""Faults of release 0.5, put back. Runs with random features must find them without a scenario."""
+"""Faults of earlier releases, put back. Runs with random features must find them unaided."""
 
 from __future__ import annotations
 
@@ -145,5 +145,11 @@ RELEASED: Final[list[Bug]] = [
         "all due timers run before any other write",
         ("_server.stage.stage:Stage._run_calls", "staged.skips_timers and", "False and"),
         seeds=5,
+    ),
+    bug(
+        "staging-copy-joins-production",
+        "a node on a copied disk dials the addresses in its files",
+        ("_consensus.membership.relocation:Relocation.begin", "other_count > 0", "False"),
+        seeds=40,
     ),
 ]

@@ -20,13 +20,16 @@ FAULTS: Final = {
     "nodes differ": 10,
     "unexpected exception": 12,
     "failed system call": 12,
+    "copied disks": 12,
+    "reused address": 12,
 }
 SETTINGS: Final = ("priorities", "newest level", "one node")
 FEATURES: Final = (*CLIENTS, *FAULTS, *SETTINGS)
 ONE_NODE_SHARE: Final = 0.1
 # Pairs that no run has.
 EXCLUSIVE: Final = {
-    frozenset(("one node", other)) for other in ("another program", "nodes differ", "priorities")
+    frozenset(("one node", other))
+    for other in ("another program", "copied disks", "nodes differ", "priorities")
 }
 
 

@@ -373,7 +373,9 @@ class Nemesis:
 
     def _moved(self) -> bool:
         """A node comes back at another address and tells the others."""
-        machine = self.random.choice(self.operator.machines())
+        return self._move(self.random.choice(self.operator.machines()))
+
+    def _move(self, machine: Machine) -> bool:
         if not self.operator.is_member(machine):
             return False  # a joining node is reachable only at its listed address
         if machine.child is not None and self.moves % 2 == 0:
@@ -385,6 +387,30 @@ class Nemesis:
         machine.overwrites = True
         machine.ensemble = self.operator.listing(machine)
         machine.log_event("moves to %s", machine.addr)
+        return True
+
+    def _reused_address(self) -> bool:
+        """A node moves, and a second cluster takes its address."""
+        machines, neighbours = self.operator.machines(), self.simulation.neighbours
+        if neighbours.stranger or any(one.is_up and one.raft is None for one in machines):
+            return False  # a node without files joins whichever cluster it lists
+        machine = self.random.choice(machines)
+        host_ip = machine.host_ip
+        if not self._move(machine):
+            return False
+        neighbours.reuse_address(machine, host_ip)
+        return True
+
+    def _copied_disks(self) -> bool:
+        """Some nodes are started a second time elsewhere, at first behind a firewall or not."""
+        neighbours = self.simulation.neighbours
+        if neighbours.copies or not (copies := neighbours.copy_disks()):
+            return False
+        firewall_seconds = self.random.choice([0.0, 0.5, 2.0])
+        for twin in self.random.sample(copies, self.random.randint(1, len(copies))):
+            for machine in self.operator.machines():
+                self._cut(twin, machine, firewall_seconds)
+            neighbours.keep_restarting(twin)
         return True
 
     def _clock_jump(self) -> bool:

@@ -206,6 +206,8 @@ class Operator:
                 return f"node {machine.nid} has no core ({machine.fatal or 'up'})"
             if member is None or member.incarnation != machine.raft.incarnation:
                 return f"node {machine.nid} is no member"
+            if member.addr != machine.addr:
+                return f"the cluster does not know that node {machine.nid} has moved"
             if member.role == "learner":
                 return f"node {machine.nid} is still a learner"
             if machine.service.shard.stall or machine.service.shard.versions.foreign:

@@ -36,6 +36,7 @@ from tests.sim.listeners import Listeners
 from tests.sim.logins import Logins
 from tests.sim.loop import EPOCH_MS, Clock, World
 from tests.sim.machine import Machine, SimChild
+from tests.sim.neighbours import Neighbours
 from tests.sim.nemesis import BEHIND_SECONDS, FAULTS, Nemesis
 from tests.sim.network import Network, Way
 from tests.sim.office import OFFICE_KINDS
@@ -131,6 +132,7 @@ class Simulation:
         self.kinds = Kinds(self, kinds)
         self.operator = Operator(self)
         self.nemesis = Nemesis(self)
+        self.neighbours = Neighbours(self)
         self.diverging = Diverging(self)
         self.progress = Progress(self)
         self.archive = Archive(self)
@@ -220,6 +222,7 @@ class Simulation:
                 yield
             finally:
                 sys.setprofile(None)  # see `surprises`
+                self.neighbours.end()
                 checks.NOW.pop()
                 self.world.harness.die()
                 for machine in self.machines.values():
@@ -244,6 +247,7 @@ class Simulation:
             world.run(max(begin + shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
             self.nemesis.heal()
             self._recover()
+            self.neighbours.end()
             self.nemesis.is_careless = False
             if "bad calls" in shape.features:
                 self._recover()  # the last of them may have struck just now

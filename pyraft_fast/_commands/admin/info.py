@@ -19,6 +19,7 @@ are:
   links_unproven (ids of nodes admitted without proof).
 - Lists of ids: voters, learners (all non-voters), observers (learners that are never promoted).
 - other_clusters: the addresses of nodes that list this one or are listed by it, but are no members.
+- ids_claimed: the members whose id a second node has claimed lately, as text.
 - members: dicts with nid, addr, role, up and contact_ms. A leader adds match, lag (once known),
   state, inflight_bytes (sent but not acknowledged) and queued_bytes (waiting on the link).
 - Reads served per level: reads_linearizable, reads_lease, reads_max-age, reads_local. A max-age
@@ -86,6 +87,7 @@ _RAFT_LINES: Final = {
     "reads_max_age": "reads_max-age",
     "reads_local": "reads_local",
     "other_clusters": "other_clusters",
+    "ids_claimed": "ids_claimed",
     "transfers": "transfers",
     "pending_batches": "pending_batches",
     "consensus_pid": "consensus_pid",

@@ -3,7 +3,8 @@
 The log lists the members, but their addresses may be stale, for example after all pods were
 restarted. So the node probes the listed addresses and dials the members where it finds them. Once a
 leader is reachable, it corrects its own address through the log. It probes again whenever a member
-is unreachable, because both nodes may have moved at once.
+is unreachable, because both nodes may have moved at once. `relocation` says which of the addresses
+in its files it may use.
 """
 
 from __future__ import annotations
@@ -28,6 +29,8 @@ from pyraft_fast._consensus.membership.join import (
     read_answer,
 )
 from pyraft_fast._consensus.membership.other_clusters import OtherClusters
+from pyraft_fast._consensus.membership.relocation import Relocation
+from pyraft_fast._consensus.membership.rollback_detector import twice
 from pyraft_fast._consensus.transport.dialer import Unreachable, ask, look_up
 from pyraft_fast._consensus.transport.handshake import Authenticator
 from pyraft_fast._consensus.transport.identity import PeerHost
@@ -61,10 +64,29 @@ class Announcer:
         settings: Settings,
         links: PeerLinks,
         other_clusters: OtherClusters,
+        relocation: Relocation,
     ) -> None:
         self._driver, self._raft, self._control = driver, driver.raft, control
         self._host, self._me, self._settings, self._links = host, host.identity, settings, links
         self._other_clusters = other_clusters
+        self._relocation = relocation
+        self._seeks_demotion = settings.observer  # until it is an observer; a promotion then stands
+
+    async def watch_former_address(self) -> None:
+        """Stop a confined node if the same node answers where it was. That proves a copy.
+
+        Copies must not run as a cluster within reach of the original one. They have its id, and
+        would pass its addresses on to their clients, their new members and their other groups.
+        """
+        me = self._me
+        while self._relocation.is_confined:
+            address = self._relocation.former_address
+            for found in await _probe_all(address, Probe(), self._host.auth):
+                is_same = (found.cluster, found.incarnation) == (me.cluster, me.incarnation)
+                if is_same and found.addr != me.addr:
+                    self._host.crash(RunsTwice(twice(me.nid, found.addr, me.addr)))
+                    return
+            await asyncio.sleep(AGAIN_SECONDS)
 
     async def run(self) -> None:
         """Announce this node's address, and keep looking for unreachable members.
@@ -72,28 +94,29 @@ class Announcer:
         Returns when this node is removed or permanently refused.
         """
         rng = self._driver.system.new_rng()
-        is_announced, is_right = False, not self._settings.observer
+        self._warn_of_flag()
+        is_announced = False
         failures = 0
         loop = asyncio.get_running_loop()
         patience = WAIT_SECONDS if self._settings.others else UNLISTED_WAIT_SECONDS
         explain_at = loop.time() + patience
         while self._raft.role != Role.REMOVED:
-            if self._raft.leader or (loop.time() >= explain_at and self._explain_wait()):
+            await self._check_relocation()
+            is_settled = self._raft.leader and not self._relocation.is_confined
+            if is_settled or (loop.time() >= explain_at and self._explain_wait()):
                 explain_at = float("inf")
             me = self._raft.membership.get(self._me.nid)
-            # Once it has been an observer, a promotion stands.
-            is_right = is_right or (me is not None and me.role == OBSERVER)
-            # The only voter, as after `recover`, has to remain one.
-            is_right = is_right or [*self._raft.membership.voters] == [me]
-            if is_right and me is not None and me.addr == self._me.addr and self._raft.leader:
-                is_announced = True
+            if self._is_only_voter() or (me is not None and me.role == OBSERVER):
+                self._seeks_demotion = False
             is_moved = me is None or me.addr != self._me.addr
+            if self._raft.leader and not (is_moved or self._seeks_demotion):
+                is_announced = True
             try:
                 if self._is_alone() or not (is_announced and self._reaches_all()):
                     await self._find_members()
                 # Try even if no leader is known. There may be one that this node has never heard
                 # of, and that is dialling its old address.
-                if not is_announced and (is_moved or (self._raft.leader and not is_right)):
+                if not is_announced and (is_moved or (self._raft.leader and self._seeks_demotion)):
                     await self._notify_leader()
                     is_announced = True
             except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
@@ -109,8 +132,49 @@ class Announcer:
                 return
             await asyncio.sleep(AGAIN_SECONDS * rng.uniform(0.5, 1.5))
 
+    def _warn_of_flag(self) -> None:
+        """A voter may still have --observer by oversight, after a promotion or `recover`."""
+        me = self._raft.membership.get(self._me.nid)
+        if not self._settings.observer or me is None or not me.is_voter:
+            return
+        if self._is_only_voter():
+            text = (
+                "this node has --observer, but keeps its vote because it is the only voter. Remove "
+                "that flag, or it will give up its vote at a later start"
+            )
+        else:
+            text = (
+                "this node gives up its vote, because it has --observer. If it should vote, start "
+                f"it without that flag, and send RAFT NODE PROMOTE {me.nid}"
+            )
+        self._host.log(logging.WARNING, text)
+
+    def _is_only_voter(self) -> bool:
+        return [voter.nid for voter in self._raft.membership.voters] == [self._me.nid]
+
+    async def _check_relocation(self) -> None:
+        log = self._raft.log
+        if self._raft.leader and log.config_index <= min(log.commit, log.stable):
+            await self._relocation.recorded(self._raft.membership)
+
     def _explain_wait(self) -> bool:
-        """Warn if the node cannot reach a majority of its old cluster. Returns whether it did."""
+        """Warn if the node avoids some members, or reaches no majority. Returns whether it did."""
+        avoided = [
+            f"node {member.nid} at {member.addr}"
+            for member in self._raft.membership.members
+            if member.nid != self._me.nid
+            and not (self._links.is_up(member.nid) or self._relocation.allows(member.addr))
+        ]
+        if avoided:
+            self._host.log(
+                logging.WARNING,
+                f"the files in {self._settings.folder} come from "
+                f"{self._relocation.former_address}, and -e lists other addresses than they do, so "
+                f"this node does not contact {', '.join(avoided)}. If it has moved, list the "
+                "members' present addresses in -e. If the files are a copy, make a separate "
+                "cluster of them with `pyraft-fast restore`",
+            )
+            return True
         voters = self._raft.membership.voters
         missing = [m for m in voters if m.nid != self._me.nid and not self._links.is_up(m.nid)]
         if not missing or 2 * len(missing) < len(voters):
@@ -134,14 +198,14 @@ class Announcer:
 
     async def _notify_leader(self) -> None:
         args = join_args(self._me.cluster, self._me, overwrites=False)
-        op = OBSERVE if self._settings.observer else JOIN
+        op = OBSERVE if self._settings.observer and not self._is_only_voter() else JOIN
         if self._raft.leader:
             await self._control.ask_leader(op, args)
             return
         last: RaftException = Unreachable("no other member answers")
         known = [m.addr for m in self._raft.membership.members if m.nid != self._me.nid]
         listed = [address for _, address in self._settings.others]
-        for address in dict.fromkeys([*listed, *known]):
+        for address in dict.fromkeys([*listed, *filter(self._relocation.allows, known)]):
             try:
                 await ask_leader(address, op, args, JOIN_SECONDS_MAX, self._host.auth)
                 return
@@ -151,19 +215,18 @@ class Announcer:
 
     async def _find_members(self) -> None:
         """Probe the listed addresses, and dial members where they are now."""
+        await asyncio.gather(*(self._find_at(text) for _, text in self._settings.others))
+
+    async def _find_at(self, text: str) -> None:
         own = self._me.cluster
         probe = Probe(addr=self._me.addr, cluster=own) if self._is_alone() else Probe()
-        for _, text in self._settings.others:
-            for answer in await _probe_all(text, probe, self._host.auth):
-                member = self._raft.membership.get(answer.nid)
-                if (
-                    member is not None
-                    and answer.cluster == own
-                    and answer.incarnation == member.incarnation
-                    and answer.addr != member.addr
-                ):
+        for answer in await _probe_all(text, probe, self._host.auth):
+            member = self._raft.membership.get(answer.nid)
+            if member and answer.cluster == own and answer.incarnation == member.incarnation:
+                if answer.addr != member.addr or not self._relocation.allows(answer.addr):
                     self._links.hint(answer.nid, answer.addr)
-                self._other_clusters.seen(answer.addr, answer.cluster, own)
+                self._relocation.met(answer.nid, answer.addr)
+            self._other_clusters.seen(answer.addr, answer.cluster, own)
 
 
 async def _probe_all(text: str, probe: Probe, auth: Authenticator | None) -> list[ProbeReply]:

@@ -22,7 +22,7 @@ from pyraft_fast._consensus.membership.join import (
     read_answer,
 )
 from pyraft_fast._consensus.membership.rollback_detector import twice
-from pyraft_fast._consensus.transport.dialer import Unanswered, Unreachable, ask_any
+from pyraft_fast._consensus.transport.dialer import OTHER_CLUSTER, Unanswered, Unreachable, ask_any
 from pyraft_fast._consensus.transport.frames import ChangeArgs, ControlArgs, JoinArgs, TransferArgs
 from pyraft_fast._consensus.transport.identity import PeerHost
 from pyraft_fast._ipc.pipe import OPS
@@ -50,9 +50,13 @@ OBSERVE: Final = "OBSERVE"
 
 
 class Control:
-    """Executes control requests on the leader, and forwards them on other nodes."""
+    """Executes control requests on the leader, and forwards them on other nodes.
 
-    def __init__(self, driver: Driver, host: PeerHost) -> None:
+    `met` is called with the id and address of each node that asks to join.
+    """
+
+    def __init__(self, driver: Driver, host: PeerHost, met: Callable[[str, str], None]) -> None:
+        self._met = met
         self._driver, self._raft = driver, driver.raft
         self._cluster, self._auth = host.identity.cluster, host.auth
         self._observers: set[int] = set()  # incarnations invited as observers
@@ -65,9 +69,7 @@ class Control:
         """Answer JOIN, OBSERVE, CHANGE or TRANSFER of another node. Raises RaftException."""
         what = f"a {op} request"
         if convert(args, ControlArgs, what).cluster != self._cluster:
-            raise MembershipError(
-                f"node {self._raft.nid} belongs to a different cluster ({self._cluster:016x})"
-            )
+            raise MembershipError(f"node {self._raft.nid} {OTHER_CLUSTER} ({self._cluster:016x})")
         if not self._raft.is_leader:
             return {"redirect": self._leader_addr}
         if op in (JOIN, OBSERVE):
@@ -113,6 +115,7 @@ class Control:
     async def _join(self, args: JoinArgs, observes: bool) -> dict[str, object]:
         nid, addr, incarnation = check_nid(args.nid), args.addr, args.incarnation
         parse_address(addr)
+        self._met(nid, addr)
         observes = observes or incarnation in self._observers
         known = self._raft.membership.get(nid)
         if known is None:

@@ -11,9 +11,10 @@ refuse its links, so that its votes and replies do not count. There are two chec
   are outdated, or are a copy of files in use.
 - A node must still have the committed entries that it acknowledged to a leader.
 
-If two copies run, the real one is at the address in the membership. A copy of live files knows the
-latest start, and can pass for a restart until the original is heard from. The leader catches it
-when it asks to change its address (`Control`).
+If two copies run, the one at the address in the membership stays. That need not be the original, so
+no message says which is which. A copy of live files knows the latest start, and can pass for a
+restart until the original is heard from. The leader catches it when it asks to change its address
+(`Control`).
 """
 
 from __future__ import annotations
@@ -42,6 +43,10 @@ WAY_OUT: Final = (
     "That happens when files are put back from an older copy, or a virtual machine is reset. "
     "If the other nodes still serve, move its files away and start it with -e to get their data"
 )
+CHOOSE_ONE: Final = (
+    "Stop whichever is the copy. If the original is refused, start it with an empty folder, -e and "
+    "-o. A new node needs an empty folder, and a second cluster needs `pyraft-fast restore`"
+)
 
 
 def number_of_start(now_ms: int, rng: Random) -> int:
@@ -67,8 +72,8 @@ def term_skip(raft: Raft, start: int) -> int:
 def twice(nid: str, first: str, second: str) -> str:
     """The error message for a node that runs at two addresses."""
     return (
-        f"node {nid} runs twice, on copies of the same files: at {first} and at {second}. Stop the "
-        "second one; to add a node, give it an empty folder and an id of its own (-i)"
+        f"node {nid} runs twice, on copies of the same files: at {first} and at {second}. "
+        f"{CHOOSE_ONE}"
     )
 
 
@@ -122,10 +127,11 @@ class RollbackDetector:
                     caller, start_info.before < seen.start, linked, silence
                 )
             elif start_info.before < seen.start:
+                advice = WAY_OUT if seen.addr == caller.addr else CHOOSE_ONE
                 refusal = Refusal(
                     REFUSED_OLD,
                     f"the files of node {caller.nid} at {caller.addr} are older than its last "
-                    f"start, which was at {seen.addr}. {WAY_OUT}",
+                    f"start, which was at {seen.addr}. {advice}",
                 )
         if refusal is None and start_info.last < seen.held:
             refusal = Refusal(

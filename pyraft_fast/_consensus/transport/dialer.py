@@ -34,6 +34,8 @@ PROOF_SECONDS_MAX: Final = 2.0
 LOOKUP_SECONDS_MAX: Final = 5.0
 USER_TIMEOUT_MS: Final = 3000  # close a connection whose data go unacknowledged this long
 NOT_SENT_BYTES_MAX: Final = 256 * KIB  # a short kernel queue lets us see whether data move
+# In the answer of a node that has taken over a member's address. No release has a code for it.
+OTHER_CLUSTER: Final = "belongs to a different cluster"
 
 Connected = TypeVar("Connected", bound=asyncio.BaseProtocol)
 
@@ -176,6 +178,8 @@ async def ask(
         return response.value
     if response.ok or response.code is None:
         raise ProtocolError("a response has neither a value nor an error")
+    if OTHER_CLUSTER in response.text:
+        raise Unreachable(f"at {address}, {response.text}")
     raise _ANSWERED.get(response.code, MembershipError)(response.text)
 
 

@@ -166,6 +166,9 @@ class PeerHost(Protocol):
     def judge(self, hello: Hello) -> Refusal | None:
         """Return why this caller may not open a link, or None if it may."""
 
+    def may_dial(self, address: str) -> bool:
+        """Whether a link may be opened to `address`; see `membership.relocation`."""
+
     def caller_up(self, caller: Caller) -> None:
         """Called when another node has opened its link to this one."""
 

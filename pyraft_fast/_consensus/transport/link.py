@@ -146,6 +146,8 @@ class PeerLink:
         A name may have IPs that nothing listens on, such as IPv6 next to IPv4. If all fail, the
         last error is raised.
         """
+        if not self._host.may_dial(address):
+            raise Unreachable(f"this node has a new address, and -e does not list {address}")
         trouble: Unreachable | ProtocolError | None = None
         for client_address in await look_up(address):
             try:

@@ -178,6 +178,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         wal=wal,
         links_unproven=status.get("links_unproven", []),
         other_clusters=", ".join(status.get("other_clusters", [])),
+        ids_claimed="; ".join(status.get("ids_claimed", [])),
         consensus_pid=consensus.pid if consensus is not None else 0,
         consensus_restarts=service.link.restarts.total,
         **{f"reads_{level}": count for level, count in shard.read_queue.reads.items()},

@@ -15,7 +15,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import BULK_BYTES_MAX, LEADERLESS_SECONDS_MAX, MIB
 from pyraft_fast._refusals import NodePortInUse
 from pyraft_fast._storage import names
-from pyraft_fast._storage.lock import is_in_use
+from pyraft_fast._storage.lock import idle_nids
 from pyraft_fast._storage.snapshot import remove_leftovers
 from pyraft_fast.errors import StartError, StorageError
 
@@ -77,14 +77,14 @@ def doubts(settings: Settings) -> list[str]:
         raise StartError(f"cannot list {folder}: {error.strerror}") from None
     if names.segments(files, nid):
         return warnings
-    if found := names.nids(files):
-        _refuse_swapped(settings, found)
-        shown = ", ".join(found[:NIDS_SHOWN])
+    if idle := idle_nids(folder, files):
+        _refuse_swapped(settings, idle)
+        shown = ", ".join(idle[:NIDS_SHOWN])
         warnings.append(
             f"node {nid} has no files in {folder} and starts without data; the folder has files of "
             f"{shown}; to use them, give that id with -i"
         )
-    if (restored := {*names.restored_nids(files)} - {*found}) and nid not in restored:
+    if (restored := {*names.restored_nids(files)} - {*names.nids(files)}) and nid not in restored:
         warnings.append(
             f"{folder} was restored for node {min(restored)}, so node {nid} starts without that "
             f"data; unless both share the folder, stop all nodes and restore again with -i {nid}"
@@ -98,11 +98,11 @@ def doubts(settings: Settings) -> list[str]:
     return warnings
 
 
-def _refuse_swapped(settings: Settings, found: list[str]) -> None:
+def _refuse_swapped(settings: Settings, idle: list[str]) -> None:
     """Raise StartError if an empty node was given the folder of another listed member."""
     folder, nid = settings.folder, settings.nid
     for other, address in settings.others:
-        if other in found and not is_in_use(folder, other):
+        if other in idle:
             raise StartError(
                 f"{folder} has the files of node {other}, which the list says is at {address}, and "
                 f"none of node {nid}. If folders were swapped, give each node its own; if node "

@@ -38,6 +38,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_migrations_failed": "the new release cannot take over",
     "raft_machines_waiting": "a node's own calls are refused until the cluster runs its release",
     "raft_other_clusters": "despite -e, these nodes are separate clusters; the log says what to do",
+    "raft_ids_claimed": "two nodes claim one id; stop the copy, and see the refused node's log",
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
 UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"

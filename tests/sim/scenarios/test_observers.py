@@ -72,3 +72,18 @@ def test_a_voter_that_restarts_as_an_observer_gives_up_its_vote(cluster: Cluster
     node = cluster.restart(cluster.follower(), observer=True)
     cluster.run_until(lambda: node.role == "observer")
     assert cluster.client().info()["raft_observers"] == node.nid
+    assert f"send RAFT NODE PROMOTE {node.nid}" in node.log
+    cluster.wait_ready(cluster.restart(node, observer=False))
+    cluster.client().call("raft", "node", "promote", node.nid)
+    cluster.run_until(lambda: node.role == "follower")
+
+
+def test_the_only_voter_keeps_its_vote_at_a_new_address_and_warns_of_the_flag() -> None:
+    with Cluster(1) as cluster:
+        (node,) = cluster.nodes
+        cluster.stop(node)
+        cluster.move(node)
+        cluster.start(node, observer=True)
+        cluster.run_until(lambda: node.addresses == {node.nid: node.addr})
+        assert node.role == "leader"
+        assert "it will give up its vote at a later start" in node.log

@@ -87,6 +87,9 @@ class Host:
     def judge(self, hello: Hello) -> Refusal | None:
         return judge_hello(self._identity, hello, self.removed)
 
+    def may_dial(self, address: str) -> bool:
+        return True
+
     def caller_up(self, caller: Caller) -> None:
         self.lines.append(f"called by {caller.nid}")
 

@@ -28,7 +28,7 @@ def leader(voters: int) -> Any:
 def control_of(raft: Any) -> Control:
     driver: Any = SimpleNamespace(raft=raft, wake=lambda: None, changed=asyncio.Event().wait)
     host: Any = SimpleNamespace(identity=SimpleNamespace(cluster=7), auth=None)
-    return Control(driver, host)
+    return Control(driver, host, lambda nid, address: None)
 
 
 def test_a_transfer_that_no_node_takes_up_times_out() -> None:

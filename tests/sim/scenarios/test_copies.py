@@ -1,0 +1,112 @@
+"""Nodes on copied disks stay out of the original cluster, and moved nodes still find theirs.
+
+`tests.sim.neighbours` fails a test as soon as a link joins a copy to an original.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim.cluster import Cluster, Node
+from tests.sim.loop import ProcessLoop
+
+
+def wait_known(cluster: Cluster) -> None:
+    known = {node.nid: node.addr for node in cluster.nodes}
+    cluster.run_until(lambda: all(node.addresses == known for node in cluster.nodes))
+    cluster.wait_ready()
+
+
+def move(cluster: Cluster, *nodes: Node) -> None:
+    for node in nodes:
+        cluster.kill(node)
+        cluster.move(node)
+
+
+def test_a_copy_stays_out_while_its_original_restarts_and_then_stops(cluster: Cluster) -> None:
+    original, copy = cluster.nodes[0], cluster.simulation.neighbours.copy_disks()[0]
+    cluster.stop(original)
+    copy.start()
+    cluster.run(2)
+    assert copy.is_up
+    cluster.wait_ready(cluster.start(original))
+    assert "runs twice" in cluster.run_until(lambda: copy.fatal)
+
+
+def test_copies_that_have_recorded_their_addresses_leave_the_third_original_alone(
+    cluster: Cluster,
+) -> None:
+    copies = cluster.simulation.neighbours.copy_disks()[:2]
+    cluster.kill(*cluster.nodes[:2])
+    for copy in copies:
+        copy.start()
+    cluster.run_until(
+        lambda: all(
+            c.raft and c.raft.committed_membership.get(c.nid).addr == c.addr for c in copies
+        )
+    )
+    cluster.run(1.5)
+    for copy in copies:
+        copy.kill()
+        copy.start()
+    cluster.run(2)
+    assert all(copy.raft.leader for copy in copies)
+    assert cluster.nodes[2].raft.term < copies[0].raft.term
+
+
+def test_a_list_of_only_the_moved_nodes_is_enough(cluster: Cluster) -> None:
+    one, two, _ = cluster.nodes
+    move(cluster, one, two)
+    cluster.start(one, join=[two])
+    cluster.start(two, join=[one])
+    wait_known(cluster)
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+def test_one_name_stands_for_all_even_before_all_have_started(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, is_copy: bool
+) -> None:
+    node = cluster.follower()
+
+    async def resolve(_: object, host: str, port: int, **__: object) -> list[object]:
+        pods = [node] if is_copy else cluster.nodes
+        hosts = [pod.host_ip for pod in pods] if host == "pods" else [host]
+        return [(0, 0, 0, "", (found, port)) for found in hosts]
+
+    monkeypatch.setattr(ProcessLoop, "getaddrinfo", resolve)
+    move(cluster, node)
+    node.ensemble = [("__TEMP_pods:5000__", "pods:5000")]
+    cluster.start(node, expect=3)
+    if is_copy:
+        cluster.run(2)
+        assert not node.raft.leader
+    else:
+        wait_known(cluster)
+        cluster.run_until(lambda: not any(name.endswith(".moved") for name in node.disk.files))
+
+
+def test_a_moved_node_with_an_outdated_list_says_what_to_do(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        wait_known(cluster)
+        move(cluster, node)
+        cluster.start(node)
+    cluster.run_until(lambda: "list the members' present addresses in -e" in node.log, 15)
+    cluster.kill(node)
+    cluster.start(node, join=cluster.others(node))
+    wait_known(cluster)
+
+
+def test_a_moved_node_passes_over_a_stranger_at_a_listed_address(cluster: Cluster) -> None:
+    leader, (first, second) = cluster.leader(), cluster.followers()
+    host_ip, address = first.host_ip, first.addr
+    move(cluster, first)
+    cluster.simulation.neighbours.reuse_address(first, host_ip)
+    cluster.start(first)
+    wait_known(cluster)
+    move(cluster, second)
+    cluster.cut(second)  # so that it knows no leader, and asks the stranger
+    second.ensemble = [(first.nid, address), (leader.nid, leader.addr)]
+    cluster.start(second)
+    cluster.run(2)
+    cluster.heal()
+    wait_known(cluster)
