@@ -38,6 +38,7 @@ class AsyncLine(asyncio.BufferedProtocol):
 
     def __init__(self, member: Address, silence: float) -> None:
         self.member = member
+        self.cluster: object = None  # the one that a client's greeting has found
         self.is_open = True
         self.is_packed = False  # see `expect_packed`
         self._silence = silence  # seconds to wait for a pending reply; 0 means forever

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable
+from typing import TypeVar
 
 from pyraft_fast._calling.operation import SILENCE_SECONDS, TIMEOUT_SECONDS
+from pyraft_fast.client._binding import ClusterBinding
 from pyraft_fast.client._rules import ClusterState
+
+AnyClient = TypeVar("AnyClient", bound="BaseClient")
 
 
 class BaseClient:
@@ -43,3 +47,15 @@ class BaseClient:
     def _set_up(self) -> None:
         """Create the fields that depend on the kind of client."""
         raise NotImplementedError
+
+
+class OneCluster:
+    """Keeps all clients of a tool with the cluster that the first of them finds, for good."""
+
+    def __init__(self) -> None:
+        self._binding = ClusterBinding(is_fixed=True)
+
+    def bind(self, client: AnyClient) -> AnyClient:
+        """Take a client that has sent nothing yet, and return it."""
+        client._cluster.binding = self._binding
+        return client

@@ -19,6 +19,7 @@ from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._config.address import Address
 from pyraft_fast.client._base import BaseClient
+from pyraft_fast.client._census import investigate
 from pyraft_fast.client._rules import CONNECT_SECONDS, ClusterOperation, ClusterState, LineKey
 from pyraft_fast.client._threads import snapshot_through
 from pyraft_fast.client._typed import asking
@@ -222,10 +223,13 @@ class ClusterSender(Sender):
         if not call.may_send():
             return
         try:
+            call.operation.enter(line.cluster)
             frame = call.operation.frame(time.monotonic(), line.is_packed)
             line.send(frame, Attempt(call, line.is_packed))
             if call.operation.is_slow:
                 line.allow_silence(call.operation.left(time.monotonic()))
+        except Uncertain as error:
+            call.finish(error)
         except (OSError, RaftException, TypeError) as error:
             call.failed(error)
 
@@ -251,6 +255,7 @@ class ClusterSender(Sender):
         try:
             if not call.may_send():
                 return
+            operation.enter(line.cluster)
             answer = line.ask(operation.frame(time.monotonic(), line.is_packed))[0]
             while not (await asyncio.wait([answer], timeout=silence))[0]:
                 if not await self._greet(key[0], member):
@@ -285,9 +290,9 @@ class ClusterSender(Sender):
     def _ready(self, key: LineKey) -> AsyncLine | None:
         """The shared connection, if it is open and goes to the current member."""
         line, group = self._shared.get(key), key[0]
-        if line is not None and line.is_open and group.may_reuse(line.member):
-            return line
-        return None
+        if line is None or not line.is_open or line.member != group.current:
+            return None
+        return line if group.may_reuse(line.cluster) else None
 
     async def _line(self, key: LineKey, seconds: float) -> AsyncLine:
         """Open the shared connection. One caller connects while the others wait."""
@@ -317,7 +322,11 @@ class ClusterSender(Sender):
             answers = line.ask(greeting, count)
             await within(self._client.silence, answers[-1], "no answer")  # they arrive in order
             replies = [answer.result() for answer in answers]
-            if group.greeted(replies, sent, time.monotonic()):
+            received = time.monotonic()
+            line.cluster = group.recognize(member, replies)
+            if line.cluster is None:
+                line.cluster = await asyncio.to_thread(investigate, group, member, replies)
+            if group.greeted(replies, sent, received):
                 line.expect_packed()
         except BaseException:
             line.close()

@@ -29,16 +29,19 @@ from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._refusals import is_machine_redirection, redirection
 from pyraft_fast.client._addresses import read_members
+from pyraft_fast.client._binding import IDENTIFY, ClusterBinding, KnownCluster, NodeIdentity
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot
 from pyraft_fast.client._typed import packed, written
 from pyraft_fast.errors import (
     CommandError,
     Moved,
+    NoAuth,
     NoPerm,
     RaftException,
     ReplyError,
     TryAgain,
     Uncertain,
+    WrongPass,
 )
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import has_parts, unpack_plain
@@ -87,6 +90,17 @@ def _size(word: Any) -> int:
     return len(str(word).encode("utf-8", "surrogateescape"))
 
 
+def is_login_refused(replies: Sequence[Any]) -> bool:
+    """Whether a greeting has failed because of its user or password."""
+    return isinstance(replies[0], ReplyError) and replies[0].code in (NoAuth.code, WrongPass.code)
+
+
+def _members_in(slots: Any) -> list[Address]:
+    """The addresses in a reply to CLUSTER SLOTS from a cluster without groups."""
+    nodes = [] if isinstance(slots, ReplyError) else slots[0][2:]
+    return [Address(node[0], node[1]) for node in nodes if node[0]]
+
+
 class ClusterState:
     """A client's view of the cluster. Threads may share it."""
 
@@ -107,21 +121,24 @@ class ClusterState:
         password = named.password if password is None else password
         database = named.database or database
         self.context = named.context  # for TLS; None without
-        self._given = named.members
-        self.members = self._given
+        self.given = named.members
+        self.members = self.given
         self._has_warned = False
-        self.current = self._given[0]  # the member to send to
+        self.current = self.given[0]  # the member to send to
         self.failures = failures_with(errors)
         self.kinds: dict[str, CommandKind] = {}
         level = "default" if reads is None else str(parse_level(reads))
+        self.binding = ClusterBinding()
+        self.login = ["HELLO", "3", *(() if password is None else ("AUTH", user, password))]
         self._greeting = [
-            ["HELLO", "3", *(() if password is None else ("AUTH", user, password))],
+            self.login,
             ["CLIENT", "CONSISTENCY", "linearizable"],
             ["RAFT.CLOCK"],
             ["CLIENT", "CONSISTENCY", *level.split(":")],
             SLOTS,
             ["SELECT", str(database)],
             DETAILS,
+            IDENTIFY,  # after the read, for which a new node waits until it has a cluster
         ]
         self.clock = ClusterClock()
         self._refresh_at = inf
@@ -152,10 +169,10 @@ class ClusterState:
             group.number = number
             group.clock = ClusterClock()
             group._greeting = [GROUPS if words == SLOTS else words for words in self._greeting]
-            group.current = self.current if number is None else known.get(number, self._given)[0]
+            group.current = self.current if number is None else known.get(number, self.given)[0]
             group = self._groups.setdefault(number, group)
         if number is None:
-            group.members = list(dict.fromkeys(chain(self._given, *known.values())))
+            group.members = list(dict.fromkeys(chain(self.given, *known.values())))
         else:
             group.members = known.get(number, group.members)
         return group
@@ -166,6 +183,35 @@ class ClusterState:
         """The handshake for a new connection, and the number of replies to expect."""
         commands = [*self._greeting, PACKED] if is_for_calls else self._greeting
         return b"".join(map(encode_command, commands)), len(commands)
+
+    def recognize(self, member: Address, replies: Sequence[Any]) -> KnownCluster | None:
+        """Return the client's cluster if the replies may go to `greeted`. None leaves that open."""
+        cluster = self.binding.cluster
+        if is_login_refused(replies):
+            return None if cluster.ids else cluster
+        node = self.identity_in(replies)
+        if isinstance(replies[2], ReplyError) and not (node and cluster.ids):
+            return cluster  # it does not serve, which `greeted` raises
+        if node is None:
+            return None if self.binding.may_ask_info else cluster
+        if not cluster.ids and self.is_undisputed(member, node, replies):
+            self.binding.begin({member: node})
+        return cluster if cluster.recognizes(node) else None
+
+    def identity_in(self, replies: Sequence[Any]) -> NodeIdentity | None:
+        """What a node has said of itself in a greeting."""
+        return NodeIdentity.from_hello(replies[self._greeting.index(IDENTIFY)])
+
+    def is_undisputed(self, member: Address, node: NodeIdentity, replies: Sequence[Any]) -> bool:
+        """Whether a new client can take this node's cluster without asking its other addresses."""
+        has_groups = node.cluster != node.group or GROUPS in self._greeting
+        members = {member} if has_groups else {member, *_members_in(replies[4])}
+        lead = 2 * len(members.intersection(self.given)) - len(set(self.given))
+        return lead > 0 or (lead == 0 and node.member_count > 1)
+
+    def known_addresses(self) -> list[Address]:
+        """The given addresses, and those of the members of all groups."""
+        return list(dict.fromkeys(chain(self.given, self.members, *self.map.members.values())))
 
     def greeted(self, replies: Sequence[Any], sent: float, received: float) -> bool:
         """Process the handshake's replies and timing. Raises RaftException if it was refused.
@@ -188,9 +234,9 @@ class ClusterState:
         self._refresh_at = now + REFRESH_SECONDS
         return True
 
-    def may_reuse(self, member: Address) -> bool:
-        """Whether a connection to this member can take the next attempt."""
-        return member == self.current and self.clock.is_known  # a greeting samples the clock
+    def may_reuse(self, cluster: object) -> bool:
+        """Whether a connection whose greeting has found `cluster` can take the next attempt."""
+        return cluster is self.binding.cluster and self.clock.is_known  # a greeting samples that
 
     def _learn_from(self, replies: Sequence[Any], sent: float, received: float) -> None:
         if isinstance(replies[0], dict):
@@ -202,7 +248,7 @@ class ClusterState:
                 if words == SLOTS and reply.code == NoPerm.code:
                     self._warn_of_one_member()
                     continue
-                if words == DETAILS:
+                if words in (DETAILS, IDENTIFY):
                     continue  # an earlier release, or a user without that permission
                 if words == ["RAFT.CLOCK"] and reply.code == "ERR":
                     raise TryAgain("its release is too old for this client")
@@ -214,20 +260,19 @@ class ClusterState:
             self.clock.sample(replies[2], sent, received)
             return
         self.clock.sample(replies[2], sent, received)
-        slots = [] if isinstance(replies[4], ReplyError) else replies[4][0][2:]
-        found = [Address(node[0], node[1]) for node in slots if node[0]]
-        if self.context is not None and not self._ports(found) & self._ports(self._given):
+        found = _members_in(replies[4])
+        if self.context is not None and not self._ports(found) & self._ports(self.given):
             found = []  # these are ports without TLS
         # Keep the given addresses: the announced ones may only work inside the cluster's network.
-        self.members = list(dict.fromkeys([*self._given, *found]))
+        self.members = list(dict.fromkeys([*self.given, *found]))
 
     def _warn_of_one_member(self) -> None:
-        if len(self._given) == 1 and not self._has_warned:
+        if len(self.given) == 1 and not self._has_warned:
             self._has_warned = True
             logger.warning(
                 "this client's user may not list the members, so its calls fail while %s is down. "
                 "Give the user +cluster|slots, or give the client all addresses",
-                self._given[0],
+                self.given[0],
             )
 
     @staticmethod
@@ -288,7 +333,16 @@ LineKey: TypeAlias = tuple[ClusterState, bool]  # a connection's group, and if i
 class ClusterOperation(Operation):
     """One command of a client. Each attempt sets `member` to the one that it goes to."""
 
-    __slots__ = ("_cluster", "_group", "_moved", "_redirection", "is_slow", "member", "slot")
+    __slots__ = (
+        "_cluster",
+        "_group",
+        "_moved",
+        "_redirection",
+        "_sent_to",
+        "is_slow",
+        "member",
+        "slot",
+    )
 
     def __init__(
         self,
@@ -306,6 +360,7 @@ class ClusterOperation(Operation):
         self._cluster = self._group = cluster
         self._moved: ReplyError | None = None  # from a cluster that was not known to have groups
         self._redirection: Moved | None = None  # the last one that a node has answered with
+        self._sent_to: object = None  # the `KnownCluster` of the earlier attempts
 
     def route(self) -> ClusterState:
         """Choose the group for the next attempt. Raises RaftException."""
@@ -319,6 +374,21 @@ class ClusterOperation(Operation):
             if self._session is not None and self._group is not before:
                 self._session.until_ms = 0
         return self._group
+
+    def enter(self, cluster: object) -> None:
+        """Begin an attempt on a connection to `cluster`. Raises Uncertain, which is final.
+
+        A restored cluster cannot know whether the old one has run a write, and acted on it.
+        """
+        if cluster is not self._sent_to:
+            if self._sent_to is not None and self._may_have_happened():
+                raise Uncertain(
+                    f"{self.name} was not answered before this client changed to another cluster, "
+                    "as after a restore: it may have happened"
+                )
+            if self._session is not None:
+                self._session.until_ms = 0  # that cluster has its own clock
+            self._sent_to = cluster
 
     def frame(self, now: float, is_packed: bool = False) -> bytes:
         """The bytes to send. Raises CommandError."""

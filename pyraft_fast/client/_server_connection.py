@@ -27,6 +27,7 @@ class ServerConnection:
         parser: ReplyParser | None = None,
     ) -> None:
         self.member = member
+        self.cluster: object = None  # the one that a client's greeting has found
         self.is_packed = False  # see `expect_packed`
         self._parser = ReplyParser(text=True) if parser is None else parser
         self._socket = socket.create_connection(member, seconds)

@@ -19,6 +19,7 @@ from pyraft_fast._config.address import Address
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._base import BaseClient
+from pyraft_fast.client._census import investigate
 from pyraft_fast.client._groups import GroupMap
 from pyraft_fast.client._rules import (
     CONNECT_SECONDS,
@@ -173,6 +174,7 @@ class Client(BaseClient):
             return error, False
         operation.member = line.member
         try:
+            operation.enter(line.cluster)
             now = time.monotonic()
             left = operation.left(now)
             line.limit(left if operation.is_slow else min(self.silence, left))
@@ -218,7 +220,7 @@ class Client(BaseClient):
         with contextlib.suppress(IndexError):
             while True:
                 line = self._free[key].pop()
-                if line.member == member and group.clock.is_known and line.is_quiet():
+                if line.member == member and group.may_reuse(line.cluster) and line.is_quiet():
                     return line
                 self._drop(line)
         return self._connect(key, member, seconds)
@@ -232,7 +234,10 @@ class Client(BaseClient):
             greeting, count = group.greeting(is_for_calls)
             sent = time.monotonic()
             line.send(greeting)
-            if group.greeted(line.receive(count), sent, time.monotonic()):
+            replies = line.receive(count)
+            received = time.monotonic()
+            line.cluster = group.recognize(member, replies) or investigate(group, member, replies)
+            if group.greeted(replies, sent, received):
                 line.expect_packed()
         except BaseException:
             self._drop(line)

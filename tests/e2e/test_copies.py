@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable
+from pathlib import Path
 
+from pyraft_fast.client import Client
 from tests.e2e.cluster import Cluster, Node, eventually, free_port
+from tests.e2e.command_line import command
 
 ENDED = 1  # exit status of a node that had to stop
 
@@ -74,3 +77,86 @@ def test_swapped_folders_are_named(three: Cluster) -> None:
     for node, other in ((one, two), (two, one)):
         node.start()
         await_end(node, f"{node.folder} has the files of node {other.nid}")
+
+
+def test_nodes_on_swapped_volumes_found_no_cluster_whatever_they_list(three: Cluster) -> None:
+    three.leader().client().set("order", "paid")
+    members = ",".join(node.addr for node in three.nodes)
+    folders = [node.folder for node in three.nodes]
+    for node in three.nodes:
+        node.stop()
+    for node, folder in zip(three.nodes, folders[1:] + folders[:1], strict=True):
+        node.folder, node.flags = folder, []
+    await_end(three.nodes[0].start(), "has the files of node 2, which is not running on them")
+    for node in three.nodes:
+        node.start("-e", members, "--expect", "3")
+    eventually(lambda: len(three.running()) < 3, what=three.tails)
+    for node, folder in zip(three.nodes, folders, strict=True):
+        node.stop()
+        node.folder = folder
+    assert three.start().leader().client().get("order") == "paid"
+
+
+def test_a_running_neighbour_in_the_same_folder_is_no_lost_data(nodes: Callable[..., Node]) -> None:
+    first, second = nodes("1").start(), nodes("2")
+    eventually(first.is_ready)
+    second.folder = first.folder
+    eventually(second.start("-e", first.addr).is_ready, what=second.text)
+    assert "has no files" not in second.text()
+
+
+def test_status_shows_a_lone_copy_that_has_displaced_its_original(
+    three: Cluster, nodes: Callable[..., Node]
+) -> None:
+    leader, original = three.leader(), three.follower()
+    original.stop()
+    copy = nodes(original.nid)
+    shutil.copytree(original.folder, copy.folder, dirs_exist_ok=True)
+    copy.start()
+    eventually(lambda: copy.addr in command("status", leader.addr)[1] and copy.is_ready())
+    await_end(original.start(), "Stop whichever is the copy")
+    claim = f"is a member at {copy.addr}, and refused at {original.addr}"
+    eventually(lambda: claim in command("status", leader.addr)[1])
+    assert command("status", leader.addr)[0] == 3
+    copy.stop()
+    shutil.rmtree(original.folder)
+    original.start(*original.flags, "-o")
+    eventually(lambda: command("status", leader.addr)[0] == 0, what=three.tails)
+
+
+def test_a_copied_disk_becomes_a_separate_cluster_by_a_restore(
+    three: Cluster, nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    original = three.leader()
+    original.client().set("order", "paid")
+    original.stop()
+    shutil.copytree(original.folder, tmp_path / "image")
+    staging = nodes(original.nid)
+    assert (
+        command("restore", tmp_path / "image", "-i", staging.nid, "--dir", staging.folder)[0] == 0
+    )
+    staging.start()
+    eventually(lambda: staging.client().get("order") == "paid", what=staging.text)
+    staging.client().flushall()
+    original.start()
+    eventually(lambda: original.client().get("order") == "paid", what=original.text)
+
+
+def test_a_client_skips_an_emptied_node_and_lives_through_a_restore(
+    three: Cluster, tmp_path: Path
+) -> None:
+    first, second, _ = three.nodes
+    with Client([node.addr for node in three.nodes]) as client:
+        assert client.command("INCR", "invoice") == 1
+        first.kill()
+        shutil.rmtree(first.folder)
+        first.flags = []
+        eventually(first.start().is_ready)
+        assert client.command("INCR", "invoice") == 2
+        assert command("backup", second.addr, tmp_path / "backup")[0] == 0
+        for node in three.nodes:
+            node.kill()
+            shutil.rmtree(node.folder)
+        assert command("restore", tmp_path / "backup", "-i", "1", "--dir", first.folder)[0] == 0
+        three.start()
+        assert client.command("INCR", "invoice") == 3

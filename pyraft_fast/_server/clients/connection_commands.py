@@ -72,7 +72,21 @@ Words = list[str]
 def hello(connection: Connection, words: Words) -> object:
     """If any option is refused, none takes effect."""
     permissions = connection.front.permissions
+    if len(words) == 3 and words[2].upper() == "IDENTITY":
+        return Map({**_greet(connection, words[:2]), **_identity(connection)})
     return permissions.identify(connection, words, lambda: _greet(connection, words))
+
+
+def _identity(connection: Connection) -> dict[str, object]:
+    """Tell our own clients which cluster they have reached; see `client._binding`."""
+    front = connection.front
+    members, groups = front.members(), front.rows.router.state
+    group = f"{members.cluster:016x}" if members.cluster else ""
+    cluster = group
+    if front.gate.mode == "cluster":
+        cluster = "" if groups is None else groups.cluster
+    count = len(members.members)
+    return {"cluster": cluster, "group": group, "node": front.host.nid, "members": count}
 
 
 def _greet(connection: Connection, words: Words) -> Map:

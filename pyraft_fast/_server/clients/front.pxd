@@ -43,3 +43,4 @@ cdef class Front:
     cdef public bint is_parting, is_cut_off
     cdef public object clock
     cdef public object _ids
+    cdef public object members

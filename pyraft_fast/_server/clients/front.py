@@ -19,6 +19,7 @@ from pyraft_fast._server.clients.client_memory import ClientMemory, unsent_bytes
 from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.link.members import NOBODY, Members
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast.errors import RaftException, TryAgain, Uncertain
 
@@ -55,7 +56,7 @@ class Stats:
 class Front:
     """The parts that all clients share. Loop thread only.
 
-    `flush_soon` settles the dirty origins at the end of the turn.
+    `flush_soon` settles the dirty origins at the end of the turn. Clients' ids follow `last_id`.
     """
 
     def __init__(
@@ -64,6 +65,7 @@ class Front:
         rows: DispatchTable,
         reader: Reader,
         flush_soon: Callable[[], None],
+        last_id: int = 0,
     ) -> None:
         self.loop = loop
         self.flush_soon = flush_soon
@@ -83,12 +85,13 @@ class Front:
         self.permissions: Any = None  # `Permissions`
         self.translate: Any = None  # applies `rename-command`, if there is any
         self.watching: Any = None  # `ClientWatches`
+        self.members: Callable[[], Members] = lambda: NOBODY
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch, rows.executor.secrets)
         self.is_parting = False  # the node stops: a refusal also ends its connection
         self.is_cut_off = False  # for so long that waiting clients were disconnected
         self.clock = loop.time()  # advances once a second
-        self._ids = 0
+        self._ids = last_id
         self.last_heard = 0  # the id of the client whose input came last
         self.clients_max = CLIENTS_MAX
         self.limits = BufferLimits(loop)

@@ -33,6 +33,7 @@ from pyraft_fast._server.cluster.roles import REMOVED
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Spawn
+from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.process.groups import GroupReplica
 from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
@@ -94,7 +95,10 @@ class NodeService:
         self.availability = shard.availability
         self.saving = shard.saving
         self._arm = shard.housekeeping.arm
-        front = self.front = Front(loop, shard.rows, shard.reader, shard.turn.settle_soon)
+        # A load balancer may take a client's id to another node, where it must mean nobody. So each
+        # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
+        last_id = system.new_rng().randrange(2**50, 2**52)
+        front = self.front = Front(loop, shard.rows, shard.reader, shard.turn.settle_soon, last_id)
         self.direct = DirectReads(shard, front)
         self.readiness = Readiness(host, loop, settings, shard)
         self.timers = TimerDriver(
@@ -110,6 +114,7 @@ class NodeService:
         self.waits = shard.rows.waits = Waits(loop, front)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
+        front.members = self._members
         front.watching = ClientWatches(front, shard)
         stranger = partial(refuse_stranger, settings)
         front.permissions = Permissions(front, self.startup_access, shard.applier, stranger)
@@ -146,6 +151,11 @@ class NodeService:
                 "give it another name"
             )
         self.shard.begin()
+
+    def _members(self) -> Members:
+        """The applied membership. A restarted node knows its cluster before it has applied one."""
+        members = self.shard.applier.members
+        return members._replace(cluster=self.link.cluster or members.cluster)
 
     def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Stop after an exception in a callback of ours, which may have left any part half done.

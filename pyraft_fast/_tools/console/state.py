@@ -16,7 +16,7 @@ from pyraft_fast._config.flags import FlagParser, tool_parser
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast._snapshots import read_stores, spooled
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
-from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
+from pyraft_fast._tools.data.query import ask, ask_any, in_one_cluster, read_cluster
 from pyraft_fast.client._backups import download
 from pyraft_fast.errors import RaftException
 from pyraft_fast.machines._values import plain
@@ -39,7 +39,7 @@ exit status: 0 done; 1 no such machine, field or item, or no answer; 2 invalid f
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
-    named = read_cluster(args.address, args)
+    named = in_one_cluster(read_cluster(args.address, args))
     words = ["RAFT.STATE", args.machine]
     words += [] if args.field is None else [args.field]
     words += [] if args.key is None else ["ITEM", args.key]

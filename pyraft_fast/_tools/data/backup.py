@@ -16,7 +16,7 @@ import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import Final, TextIO
+from typing import Any, Final, TextIO
 
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
@@ -38,6 +38,7 @@ from pyraft_fast._tools.data.download import replacing, shown, write_file
 from pyraft_fast._tools.data.outages import Outages
 from pyraft_fast._tools.data.survey import Survey
 from pyraft_fast.client._backups import fetch
+from pyraft_fast.client._base import OneCluster
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import (
     CommandError,
@@ -96,7 +97,11 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     if args.file == PIPE and sys.stdout.isatty():
         raise ConfigError("standard output is a terminal; name a file, or use a pipe")
     options, progress = client_options(args), ProgressLine(sys.stderr)
-    connect = partial(Client, args.address, **options)
+    cluster = OneCluster()
+
+    def connect(**more: Any) -> Client:
+        return cluster.bind(Client(args.address, **(options | more)))
+
     client = connect()
     with explained(RULES), progress, Outages(args.address, options, progress.warn), client:
         survey = Survey(with_login(args.address, args))

@@ -11,6 +11,9 @@ from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._tools.data.connection_flags import explained, with_login
 from pyraft_fast.client._addresses import ParsedAddresses
+from pyraft_fast.client._binding import favourite
+from pyraft_fast.client._census import START_SECONDS, take_census
+from pyraft_fast.client._rules import ClusterState
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import (
     ClusterDown,
@@ -32,6 +35,21 @@ def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddress
     address = DEV_PORTS if address is None else address
     is_bare = re.fullmatch(r"\d+(,\d+)*", address)
     return with_login(re.sub(r"(\d+)", r":\1", address) if is_bare else address, args)
+
+
+def in_one_cluster(named: ParsedAddresses) -> ParsedAddresses:
+    """Keep the nodes of the cluster that a new client would take, or all if none answers."""
+    if len(named.members) == 1:
+        return named
+    user = named.user or "default"
+    addresses = map(str, named.members)
+    state = ClusterState(addresses, user=user, password=named.password, tls=named.context)
+    census = take_census(state, named.members, {}, START_SECONDS)
+    if not census:
+        return named
+    answers = {member: census[member] for member in named.members if member in census}
+    cluster = favourite(answers)
+    return named._replace(members=[at for at, node in answers.items() if node.cluster == cluster])
 
 
 def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool = False) -> Any:

@@ -23,6 +23,7 @@ from pyraft_fast._tools.data.connection_flags import (
     explained,
 )
 from pyraft_fast._tools.data.outages import Outages
+from pyraft_fast.client._base import OneCluster
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import CommandError, ConfigError
 
@@ -63,14 +64,15 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     args = _parser().parse_args(argv)
     options, progress = client_options(args), ProgressLine(sys.stderr)
     outages = Outages(args.address, options, progress.warn)
+    cluster = OneCluster()
     with explained(), progress, outages, contextlib.ExitStack() as stack:
-        groups = stack.enter_context(Client(args.address, **options)).groups()
+        groups = stack.enter_context(cluster.bind(Client(args.address, **options))).groups()
         if not groups:
             raise ConfigError("this cluster has no groups; its nodes need --groups or --group")
         if FIRST in args.remove or not set(args.remove) <= set(groups):
             raise ConfigError(f"--remove takes one of the groups {groups[1:]}")
         clients = {
-            group: stack.enter_context(Client(args.address, group=group, **options))
+            group: stack.enter_context(cluster.bind(Client(args.address, group=group, **options)))
             for group in groups
         }
         for group, client in clients.items():

@@ -1,4 +1,4 @@
-"""Asks each listed node for its cluster, since a client takes whichever node answers first.
+"""Asks each listed node for its cluster, since a backup must not settle for a majority of them.
 
 A node that has lost its files may have founded an empty cluster, which a backup must not copy.
 """
@@ -13,6 +13,7 @@ from typing import Final
 from pyraft_fast._config.address import Address
 from pyraft_fast._tools.data.query import ask
 from pyraft_fast.client._addresses import ParsedAddresses
+from pyraft_fast.client._binding import ClusterBinding
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import NoAuth, RaftException, StorageError, WrongPass
 
@@ -50,6 +51,8 @@ class Survey:
     def steer(self, client: Client, cluster: str = "") -> bool:
         """Send a client to a node of that cluster, or of any. False if no node can be one."""
         nodes = [node for node, own in self._clusters.items() if own in ("", cluster or own)]
+        if cluster:
+            client._cluster.binding = ClusterBinding(cluster)
         if nodes:
             client._cluster.current = min(nodes, key=lambda node: not self._clusters[node])
         return bool(nodes)

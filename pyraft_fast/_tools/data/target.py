@@ -23,6 +23,7 @@ from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
 from pyraft_fast._refusals import is_missing_key, is_missing_library, is_stale_stream_id
 from pyraft_fast._tools.data.pieces import COUNTING, length_of, lifetimes_of, pieces_of, words_in
+from pyraft_fast.client._base import OneCluster
 from pyraft_fast.client._batches import Batches
 from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
 
@@ -45,6 +46,7 @@ class ImportTarget:
     def __init__(self, members: str, options: dict[str, Any]) -> None:
         self._members = members
         self._options = options
+        self._cluster = OneCluster()
         self._clients: dict[int, Batches] = {}
         self._waiting: list[list[Any]] = []
         self._waiting_bytes = self._waiting_words = 0
@@ -63,10 +65,11 @@ class ImportTarget:
         """Return a client for a database. It connects, and can fail, at its first command."""
         client = self._clients.get(database)
         if client is None:
-            client = self._clients[database] = Batches(
-                self._members, database=database, **self._options
-            )
+            client = self._clients[database] = self._connect(database=database)
         return client
+
+    def _connect(self, **options: Any) -> Batches:
+        return self._cluster.bind(Batches(self._members, **options, **self._options))
 
     def each_group(self, database: int) -> Iterator[Batches]:
         """Yield a client for each group, for commands that have no key."""
@@ -74,7 +77,7 @@ class ImportTarget:
         if not groups:
             yield self.client(database)
         for group in groups:
-            with Batches(self._members, database=database, group=group, **self._options) as client:
+            with self._connect(database=database, group=group) as client:
                 yield client
 
     def scan(self, database: int) -> Iterator[list[str]]:

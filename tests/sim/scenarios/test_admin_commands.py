@@ -47,3 +47,11 @@ def test_sentinel_failover_says_why_no_other_node_can_lead() -> None:
     with Cluster(1) as cluster:
         error = cluster.client().send("sentinel", "failover", "mymaster").error
         assert error == "TRYAGAIN no other voter answers"
+
+
+def test_the_id_of_a_client_means_nobody_on_another_node(cluster: Cluster) -> None:
+    clients = [cluster.client(node) for node in cluster.nodes]
+    ids = [client.call("client", "id") for client in clients]
+    assert len(set(ids)) == 3 and max(ids) < 2**53
+    assert "does not exist" in clients[0].send("client", "tracking", "on", "redirect", ids[1]).error
+    assert cluster.client(cluster.nodes[0]).call("client", "id") > ids[0]

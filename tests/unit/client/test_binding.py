@@ -1,0 +1,169 @@
+"""A client stays with its cluster, and follows a restore. Each fake node has its own data."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast._config.address import Address
+from pyraft_fast._tools.data.query import in_one_cluster
+from pyraft_fast.client import Client, _census
+from pyraft_fast.client._addresses import read_members
+from pyraft_fast.client._base import OneCluster
+from pyraft_fast.client._binding import ClusterBinding, NodeIdentity, favourite
+from pyraft_fast.errors import ClusterDown, TryAgain, Uncertain
+from tests.unit.client.proxy import Proxy
+from tests.unit.client.ways import WAYS
+from tests.unit.server.fake import FakeNode, running, service
+
+OURS, OTHER = 0xA, 0xB
+ADDRESSES = [Address("127.0.0.1", port) for port in (5010, 5020, 5030)]
+both_clients = pytest.mark.parametrize("way", WAYS.values(), ids=WAYS)
+
+
+class Member:
+    """A fake node behind a proxy, which can be made a member of any cluster."""
+
+    def __init__(self, nid: str, node: FakeNode, proxy: Proxy) -> None:
+        self.node, self.proxy = node, proxy
+        node.nid = nid
+        members = [{"nid": nid, "addr": proxy.addr}]
+        node.info_fields = lambda: {**node.engine.info(), "members": members}
+        self.belong_to(OURS)
+
+    def belong_to(self, cluster: int) -> None:
+        service(self.node).link.cluster = cluster
+        self.proxy.disconnect()
+
+
+@pytest.fixture
+def members(tmp_path: Path) -> Iterator[list[Member]]:
+    with ExitStack() as stack:
+        nodes = {nid: stack.enter_context(running(tmp_path / nid)) for nid in "123"}
+        yield [
+            Member(nid, node, stack.enter_context(Proxy(node.engine.where.port)))
+            for nid, node in nodes.items()
+        ]
+
+
+def listed(members: list[Member]) -> list[str]:
+    return [member.proxy.addr for member in members]
+
+
+@both_clients
+def test_old_and_new_clients_skip_a_node_of_another_cluster(
+    way: Any, members: list[Member], caplog: pytest.LogCaptureFixture
+) -> None:
+    with way(listed(members)) as old, way(listed(members)) as new:
+        old.command("SET", "before", 1)
+        members[0].belong_to(OTHER)
+        assert [client.command("INCR", "after") for client in (old, new)] == [1, 2]
+    assert [*members[0].node.data] == ["before"]
+    assert f"skips {members[0].proxy.addr}" in caplog.text
+
+
+@both_clients
+def test_a_client_follows_a_restore_and_its_open_write_is_uncertain(
+    way: Any, members: list[Member], caplog: pytest.LogCaptureFixture
+) -> None:
+    def restore(answer: bytes) -> bool:
+        members[0].proxy.loses = lambda answer: False
+        for member in reversed(members):
+            member.belong_to(OTHER)
+        return True
+
+    with way(listed(members)) as client:
+        client.command("INCR", "before")
+        members[0].proxy.loses = restore
+        with pytest.raises(Uncertain, match="changed to another cluster"):
+            client.command("INCR", "open")
+        assert client.command("INCR", "after") == 1
+    assert [*members[1].node.data] == ["after"]
+    assert caplog.text.count("changes from cluster") == 1
+
+
+def test_a_user_with_few_permissions_skips_a_node_that_has_lost_the_users(
+    members: list[Member],
+) -> None:
+    for member in members:
+        rules = "shop on >word ~* +@connection +incr"
+        member.node.engine.submit(["acl", "setuser", *rules.split()]).get()
+    with Client(listed(members), user="shop", password="word") as client:
+        client.command("INCR", "before")
+        members[0].node.engine.submit(["acl", "deluser", "shop"]).get()
+        members[0].belong_to(OTHER)
+        assert client.command("INCR", "after") == 1
+
+
+@both_clients
+def test_a_start_does_not_wait_for_a_silent_address(
+    way: Any, members: list[Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_census, "START_SECONDS", 1000)
+    monkeypatch.setattr(_census, "ANSWER_SECONDS", 1000)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        first, second, _ = listed(members)
+        with way([first, f"127.0.0.1:{silent.getsockname()[1]}", second]) as client:
+            assert client.command("INCR", "n") == 1
+
+
+def test_a_tool_takes_the_majority_and_then_follows_no_restore(members: list[Member]) -> None:
+    members[0].belong_to(OTHER)
+    named = in_one_cluster(read_members(listed(members), None))
+    assert [*map(str, named.members)] == listed(members[1:])
+    cluster = OneCluster()
+    with cluster.bind(Client(listed(members))) as first:
+        first.command("GET", "key")
+    for member in members:
+        member.belong_to(OTHER)
+    with cluster.bind(Client(listed(members))) as second, pytest.raises((TryAgain, ClusterDown)):
+        second.command("SET", "key", "value", timeout=0.2)
+
+
+@pytest.mark.parametrize(
+    "answers, given_count, cluster",
+    [
+        ("n1 o2 o3", 3, "o"),
+        ("n1 o2 o3", 1, "o"),
+        ("n1 o2 --", 1, "o"),
+        ("n1 -- --", 3, "o"),  # the others may only be cut off
+        ("n1 n1 o2", 2, "o"),  # one node has two addresses
+        ("n1 n2 o3", 3, "n"),
+        ("n1 -- n3", 2, "n"),
+        ("n1 -- --", 1, "n"),  # restored behind one name, on other hosts
+    ],
+)
+def test_a_change_needs_most_addresses(answers: str, given_count: int, cluster: str) -> None:
+    """Each answer is the old or the new cluster, and a node's id."""
+    census = {
+        address: NodeIdentity(name, name, nid, 3)
+        for address, (name, nid) in zip(ADDRESSES, answers.split(), strict=True)
+        if name != "-"
+    }
+    binding = ClusterBinding("o")
+    binding.reconsider(census[ADDRESSES[0]], census, ADDRESSES[:given_count], ADDRESSES)
+    assert binding.cluster.ids == {cluster}
+
+
+def test_a_tie_goes_to_the_larger_cluster() -> None:
+    nodes = NodeIdentity("new", "new", "1", 1), NodeIdentity("old", "old", "2", 3)
+    assert favourite(dict(zip(ADDRESSES, nodes, strict=False))) == "old"
+
+
+def test_a_cluster_that_gets_groups_is_still_the_same() -> None:
+    cluster = ClusterBinding("first").cluster
+    assert cluster.recognizes(NodeIdentity("all", "first", "1", 3))
+    assert cluster.recognizes(NodeIdentity("all", "second", "1", 3))
+    assert not cluster.recognizes(NodeIdentity("other", "third", "1", 3))
+
+
+def test_the_info_of_an_earlier_release_gives_the_same_id(members: list[Member]) -> None:
+    info = members[0].node.engine.submit(["info", "raft", "cluster"]).get()
+    with Client(listed(members)) as client:
+        client.command("PING")
+        assert client._cluster.binding.cluster.recognizes(NodeIdentity.from_info(str(info)))
