@@ -137,6 +137,7 @@ class Redactor:
             data["error"] = without_secret_values(value.error)
             if self._takes_secrets(value.command):
                 data["arguments"] = REDACTED
+                data["error"] = value.error and REDACTED  # it may quote them
         if self._has_records and isinstance(data, dict):
             return data
         if isinstance(data, list) and hasattr(value, "_fields"):  # a NamedTuple

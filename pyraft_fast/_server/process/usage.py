@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Container
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._redaction import SECRET_NAME
 from pyraft_fast._server.cluster.events import is_down
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import node_status
@@ -56,6 +59,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     found = node_status.gather(host, settings, service)
     service.readiness.report()  # the other nodes must know before a probe does
     shard, writer, ports = service.shard, service.saving.writer, service.ports
+    specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
     found.update(
         credentials=service.status.get("credentials", []) + (ports.info() if ports else []),
         evicts=settings.eviction != NO_EVICTION,
@@ -75,9 +79,8 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         snapshot_took_seconds=writer.last_seconds,
         snapshot_failures=writer.failures,
         services={service.name: _facts_of(service) for service in settings.services},
-        program_commands=[
-            spec.name for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()
-        ],
+        program_commands=[spec.name for spec in specs],
+        commands_with_secrets=_with_secrets(specs, shard.rows.executor.secrets),
         members_down=[member["nid"] for member in found["members"] if is_down(member)],
         is_settling=shard.versions.is_settling() or bool(shard.versions.foreign),
         recent=list(shard.events.recent),
@@ -87,6 +90,15 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         **service.grouping.figures(),
     )
     return found
+
+
+def _with_secrets(specs: list[CommandSpec], by_type: Container[str]) -> set[str]:
+    """The commands that may be given a secret, by the type or the name of a parameter."""
+    names = {spec.name for spec in specs if spec.name in by_type or SECRET_NAME.search(spec.syntax)}
+    # A machine's timers run its writes through an internal command, which gets their errors.
+    machines = {name.partition(".")[0] for name in names}
+    internal = (spec.name for spec in specs if spec.is_internal)
+    return names | {name for name in internal if name.partition(".")[0] in machines}
 
 
 def _disk(folder: str) -> dict[str, int]:

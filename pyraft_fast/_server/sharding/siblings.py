@@ -62,8 +62,8 @@ class Siblings:
         while group in self._topology.reports:
             try:
                 self._obstacles[group] = await self._ask(group, "readiness")
-            except RaftException as error:
-                self._obstacles[group] = str(error)
+            except RaftException as error:  # probes show this, and need no login
+                self._obstacles[group] = f"it cannot be asked ({error.code})"
             await asyncio.sleep(POLL_SECONDS)
 
     def why_not_ready(self) -> str:

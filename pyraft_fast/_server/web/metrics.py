@@ -13,6 +13,7 @@ from prometheus_client import Metric
 from prometheus_client.exposition import choose_encoder
 
 from pyraft_fast._version import VERSION
+from pyraft_fast.errors import RaftException
 
 GAUGE = "gauge"
 COUNTER = "counter"
@@ -91,11 +92,18 @@ def _services(info: NodeInfo) -> Samples:
     return [((service, name), value) for service, own in services for name, value in own.items()]
 
 
+def _declared_codes(kind: type[RaftException]) -> set[str]:
+    return {str(kind.code)}.union(*map(_declared_codes, kind.__subclasses__()))
+
+
 def _errors(info: NodeInfo) -> Samples:
+    """A script's error may begin with a stored value, so only a class's code becomes a label."""
+    declared = _declared_codes(RaftException)
     found: dict[str, int] = {}
     for stats in (*dict(info["command_stats"]).values(), *info["other_stats"]):
         for code, count in stats.errors.copy().items():
-            found[code] = found.get(code, 0) + count
+            label = code if code in declared else "OTHER"
+            found[label] = found.get(label, 0) + count
     return [((code,), count) for code, count in sorted(found.items())]
 
 
@@ -253,7 +261,8 @@ MEASURES: Final = (
         "pyraft_commands_total", COUNTER, "Commands sent to this node.", _calls, ("command",)
     ),
     Measure(
-        "pyraft_errors_total", COUNTER, "Commands that were answered with an error.", _errors,
+        "pyraft_errors_total", COUNTER,
+        "Commands that were answered with an error. A script's own codes count as OTHER.", _errors,
         ("code",),
     ),
     Measure(

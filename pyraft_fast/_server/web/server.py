@@ -7,7 +7,7 @@ limited in size, number and time, and only GET is served.
 If other hosts can reach the port, the page and the metrics need a user who may call `INFO`.
 Probes are open to everybody and answer with a single line. The state of a machine is stored data,
 so it needs a user who may read it, wherever the request comes from. Error messages may quote data
-and arguments, so they need one who may read the slow log.
+and arguments, so they need one who may read the slow log. No other route gets them (`public`).
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ from pyraft_fast._limits import (
 )
 from pyraft_fast._server.web.history import SAMPLE_SECONDS, SampleHistory
 from pyraft_fast._server.web.metrics import expose
-from pyraft_fast._server.web.view import latest_errors, status_of
+from pyraft_fast._server.web.public import public_figures
+from pyraft_fast._server.web.view import errors_of, status_of
 from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.future import Future
 
@@ -120,6 +121,7 @@ class Web:
         self._connections: OrderedDict[RequestHandler, None] = OrderedDict()
         self._history = SampleHistory()
         self._info: dict[str, Any] = {}
+        self._private_info: dict[str, Any] = {}  # with the texts of errors
         self._taken = float("-inf")  # when the figures arrived
         self._asking: asyncio.Task[None] | None = None
         self._next = 0.0  # when another request may be answered
@@ -301,7 +303,7 @@ class Web:
 
     async def _errors(self, request: web.Request) -> web.Response:
         await self._check_reader(request, ["SLOWLOG", "GET"])
-        return web.json_response(latest_errors(await self._needed()))
+        return web.json_response(errors_of(self._private_info))
 
     # Figures
 
@@ -323,7 +325,8 @@ class Web:
     async def _ask(self) -> None:
         info = await value_of(self._node.observe())
         if isinstance(info, dict):
-            self._info, self._taken = info, time.monotonic()
+            self._private_info, self._info = info, public_figures(info)
+            self._taken = time.monotonic()
 
     async def _sample(self) -> None:
         while True:

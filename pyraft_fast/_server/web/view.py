@@ -1,12 +1,13 @@
-"""The data of the status page. Only `latest_errors` may contain stored keys or values."""
+"""The data of the status page. Only `errors_of` may contain stored keys or values."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any, Final
 
-from pyraft_fast._redaction import without_secret_values
+from pyraft_fast._redaction import REDACTED, without_secret_values
 from pyraft_fast._server.web.history import SampleHistory
+from pyraft_fast._server.web.public import SUMMARIES
 from pyraft_fast._version import VERSION
 
 DAY_SECONDS: Final = 86_400
@@ -14,7 +15,7 @@ EXPIRY_WARNING_DAYS: Final = 14
 
 
 def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, object]:
-    """Return the object that `page/status.js` displays."""
+    """Return the object that `page/status.js` displays, given the `public_figures`."""
     return {
         "node": {
             "id": info["nid"],
@@ -24,7 +25,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
             "term": info["term"],
             "leader": info["leader_nid"],
             "unready": info["unready"],
-            "refused": info.get("machines_refused") or info.get("migrations_failed", ""),
+            "refused": _refusal(info),
             "settling": info["is_settling"],
             "age": round(info["age"], 1),
             "uptime": info["uptime_seconds"],
@@ -66,12 +67,36 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
     }
 
 
-def latest_errors(info: Mapping[str, Any]) -> dict[str, str]:
+def errors_of(info: Mapping[str, Any]) -> dict[str, object]:
+    """The details of the warnings, and the commands' errors."""
+    return {
+        "commands": _latest_errors(info),
+        "problems": [without_secret_values(text) for text in _problems(info)],
+        "refused": without_secret_values(_refusal(info)),
+    }
+
+
+def _refusal(info: Mapping[str, Any]) -> str:
+    return str(info.get("machines_refused") or info.get("migrations_failed", ""))
+
+
+def _problems(info: Mapping[str, Any]) -> list[str]:
+    texts = {field: info.get(field, "") for field in SUMMARIES}
+    if not info["repairs_uncleared"]:
+        del texts["last_repair"]
+    return [text for text in texts.values() if text]
+
+
+def _latest_errors(info: Mapping[str, Any]) -> dict[str, str]:
     """The message of the latest error of each of the program's commands."""
     errors = {}
     for name in info["program_commands"]:
         stats = info["command_stats"].get(name)
-        if stats is not None and stats.latest_error:
+        if stats is None or not stats.latest_error:
+            continue
+        if name in info["commands_with_secrets"]:  # any part of the message may come from one
+            errors[name] = f"{REDACTED}, because the command takes a secret"
+        else:
             message = stats.latest_error.removeprefix(f"handler {name!r} failed: ")
             errors[name] = without_secret_values(message)
     return errors
@@ -129,16 +154,17 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
         found.append("The last snapshot could not be written; the log says why.")
     if info["digests_differing"]:
         found.append(f"Data differ on {', '.join(info['digests_differing'])}.")
-    if info["repairs_uncleared"]:
-        found.append(f"Data were repaired: {info['last_repair']}.")
+    found += [f"{text[0].upper()}{text[1:]}." for text in _problems(info)]
     if info["commands_suspended"]:
         found.append(f"Suspended: {', '.join(info['commands_suspended'])}.")
     if info["scripts_stopped"]:
         found.append(f"Stopped after writing: {', '.join(info['scripts_stopped'])}; see the log.")
     if info["commands_isolated"]:
         found.append(f"Crashed or hung: {', '.join(info['commands_isolated'])}; see the log.")
-    for name in ("migrations_failed", "machines_waiting", "machines_refused", "values_unstorable"):
-        found += [f"{info[name]}."] if info.get(name) else []
+    if info.get("machines_waiting"):
+        found.append(f"{info['machines_waiting']}.")
+    if info["ids_claimed"]:
+        found.append(f"Two nodes claim one id: {info['ids_claimed']}.")
     for kind in ("failing", "held"):
         if fields := [timer["field"] for timer in info["timers"] if timer[kind]]:
             found.append(f"Timers are {kind} in {', '.join(fields)}; RAFT.TIMERS lists them.")

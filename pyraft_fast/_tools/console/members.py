@@ -194,7 +194,10 @@ class DevMember:
     def refusal(self) -> str:
         """Why the node's program does not fit its data, or "". A replay passes old schemas."""
         status = self._status()
-        return "" if status.get("unready") else str(status.get("refused", ""))
+        if status.get("unready") or not status.get("refused"):
+            return ""
+        details = self._fetch("/errors.json")  # None if the program asks for a login
+        return str((status if details is None else json.loads(details))["refused"])
 
     def _status(self) -> dict[str, object]:
         body = self._fetch("/status.json")

@@ -7,6 +7,7 @@ const SVG = "http://www.w3.org/2000/svg";
 const byId = (id) => document.getElementById(id);
 let heard = null; // when the node last answered
 let latestErrors = new Map(); // by command, or null if this user may not see them
+let problems = []; // the details of some warnings, for the same users
 
 function make(tag, className, ...inside) {
   const made = document.createElement(tag);
@@ -94,6 +95,7 @@ function showNode(node) {
 function showWarnings(status) {
   const { node } = status;
   const said = [...status.warnings];
+  if (said.length) said.push(...problems.map((text) => `Details: ${text}`));
   if (node.unready) said.unshift(`Not ready: ${node.unready}.`);
   if (node.age > 1) said.unshift(`A handler is keeping this node busy; the figures are ${lasting(node.age)} old.`);
   fill("warnings", ...said.map((text) => make("li", "", text)));
@@ -181,11 +183,17 @@ function showMachines({ machines, migrations }) {
 }
 
 // Messages may quote data, so they need a permission and a request of their own.
-async function fetchErrors({ commands, node }) {
-  if (node.age > 1 || !commands.some(({ errors }) => errors)) return;
+async function fetchErrors({ commands, node, warnings }) {
+  if (node.age > 1 || !(warnings.length || commands.some(({ errors }) => errors))) return;
   const answer = await fetch("errors.json?quiet", { signal: AbortSignal.timeout(EVERY_MS) });
-  if (answer.ok) latestErrors = new Map(Object.entries(await answer.json()));
-  else if (answer.status === 403) latestErrors = null;
+  if (answer.ok) {
+    const errors = await answer.json();
+    latestErrors = new Map(Object.entries(errors.commands));
+    problems = errors.problems;
+  } else if (answer.status === 403) {
+    latestErrors = null;
+    problems = [];
+  }
 }
 
 function showCommands({ commands }) {
