@@ -105,13 +105,13 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     client = connect()
     with explained(RULES), progress, Outages(args.address, options, progress.warn), client:
         survey = Survey(with_login(args.address, args))
+        survey.check_one_cluster()
         survey.steer(client)
         save = _print if args.file == PIPE else partial(_save, args.file, progress)
         if groups := client.groups():
             beside = None if args.file == PIPE else os.path.dirname(args.file) or "."
             save(fetch_groups(connect, groups, progress, beside))
         else:
-            survey.check_one_cluster()
             _from_any_node(connect, client._cluster.current, save, progress)
     return 0
 

@@ -48,6 +48,12 @@ class Survey:
                 return f"{int(found[1]):016x}"  # as RAFT.ENTRIES writes it
         return ""
 
+    def _has_groups(self, node: Address) -> bool:
+        """Each group has an id of its own."""
+        with contextlib.suppress(RaftException):
+            return bool(ask(self._named, node, "HELLO", 3)["mode"] == "cluster")
+        return False
+
     def steer(self, client: Client, cluster: str = "") -> bool:
         """Send a client to a node of that cluster, or of any. False if no node can be one."""
         nodes = [node for node, own in self._clusters.items() if own in ("", cluster or own)]
@@ -63,7 +69,7 @@ class Survey:
         for node, cluster in self._clusters.items():
             if cluster := cluster or self._ask_info(node):
                 nodes.setdefault(cluster, []).append(str(node))
-        if len(nodes) > 1:
+        if len(nodes) > 1 and not any(map(self._has_groups, self._clusters)):
             raise StorageError(
                 f"{' and '.join(map(','.join, nodes.values()))} are different clusters, with "
                 "different data; list only the nodes of the one that you mean"
