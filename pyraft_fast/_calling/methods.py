@@ -31,16 +31,35 @@ M = TypeVar("M", bound=Machine)
 Ask = Callable[[list[Any]], Future]  # sends the words of a command, and may change them
 
 
-class Calls:
-    """The commands of one machine. A type checker sees the machine's class in its place."""
+class Proxy:
+    """What a caller has in place of a machine. A test may patch its methods, but not its state."""
 
-    def __init__(self, kind: type[Machine], ask: Ask) -> None:
-        check_class(kind)
-        self._kind = kind
-        self._ask = ask
+    _kind: type[Machine]
+
+    def __init__(self, kind: type[Machine], **attributes: object) -> None:
+        vars(self).update(attributes, _kind=kind)
 
     def __dir__(self) -> list[str]:
         return [*shape_of(self._kind).methods]
+
+    def __setattr__(self, name: str, value: object) -> None:
+        shape = shape_of(self._kind)
+        if name in map(shape.attribute, (*shape.fields, *shape.tables, *shape.implicit)):
+            raise AttributeError(
+                f"{self._kind.__name__}.{name} cannot be assigned from outside: call a method "
+                "marked @write that assigns it"
+            )
+        super().__setattr__(name, value)
+
+
+class Calls(Proxy):
+    """The commands of one machine. A type checker sees the machine's class in its place."""
+
+    _ask: Ask
+
+    def __init__(self, kind: type[Machine], ask: Ask) -> None:
+        check_class(kind)
+        super().__init__(kind, _ask=ask)
 
     def __getattr__(self, name: str) -> Callable[..., Answer[Any]]:
         method = shape_of(self._kind).methods.get(name)
@@ -126,16 +145,15 @@ class MachineCalls:
         return self._by_class[kind]  # type: ignore[no-any-return]
 
 
-class _WaitingCalls:
-    def __init__(self, calls: Calls) -> None:
-        self._calls = calls
+class _WaitingCalls(Proxy):
+    _calls: Calls
 
-    def __dir__(self) -> list[str]:
-        return dir(self._calls)
+    def __init__(self, calls: Calls) -> None:
+        super().__init__(calls._kind, _calls=calls)
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         call = getattr(self._calls, name)
-        may_block = shape_of(self._calls._kind).methods[name].waits
+        may_block = shape_of(self._kind).methods[name].waits
 
         def wait(*args: Any, **kwargs: Any) -> Any:
             if may_block:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final, TypeVar
 
-from pyraft_fast._calling.methods import Ask, Calls
+from pyraft_fast._calling.methods import Ask, Calls, Proxy
 from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.signatures import Handlers, table_of
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
@@ -450,15 +450,13 @@ def answer_of(answer: Any) -> Any:
         raise error.with_traceback(program_frames(error.__traceback__)) from error.__cause__
 
 
-class AtOnce:
+class AtOnce(Proxy):
     """A machine's commands as calls that return their result directly."""
 
-    def __init__(self, kind: type[Machine], ask: Ask) -> None:
-        self._kind = kind
-        self._calls = Calls(kind, ask)
+    _calls: Calls
 
-    def __dir__(self) -> list[str]:
-        return dir(self._calls)
+    def __init__(self, kind: type[Machine], ask: Ask) -> None:
+        super().__init__(kind, _calls=Calls(kind, ask))
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         call = getattr(self._calls, name)

@@ -18,6 +18,7 @@ from pyraft_fast._calling import blocked_threads
 from pyraft_fast._ipc.loop import soon
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import ConfigError, Uncertain
+from pyraft_fast.machines._values.signatures import signature_of
 
 logger = get_logger(__name__)
 
@@ -45,7 +46,7 @@ def check_task(task: Any) -> None:
     if callable(task) and not is_coroutine(task):
         example, given = "def ship(node, token, ending)", 3
     try:
-        inspect.signature(task).bind(*range(given))
+        signature_of(task).bind(*range(given))
     except TypeError as error:
         raise ConfigError(
             f"{title_of(task)} cannot be a leader task: {error}. Define it like {example}"

@@ -42,6 +42,7 @@ from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.models import is_record
 from pyraft_fast.machines._values.rare_codecs import Foreign, factory_of
 from pyraft_fast.machines._values.records import bind, is_frozen
+from pyraft_fast.machines._values.signatures import signature_of
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
 from pyraft_fast.machines._values.value_type import ValueType
@@ -437,6 +438,13 @@ def _table(
 def _table_class(
     where: str, origin: Any, default: Any, values: ValueType
 ) -> Callable[..., StoredDict]:
+    if isinstance(default, dict) and type(default) not in (dict, origin):
+        given = type(default).__name__
+        is_offered = type(default) in DICTS
+        advice = f"declare it as {given}[...]" if is_offered else "leave it out"
+        logger.warning(
+            "%s acts as its annotation says, and ignores the %s: %s", where, given, advice
+        )
     if origin is not defaultdict:
         return {Counter: CounterTable, Leases: PausedTtlTable}.get(origin, StoredDict)
     try:
@@ -597,7 +605,7 @@ def _check_plain(function: Callable[..., Any], called: str) -> None:
 def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> Method:
     called = f"{kind.machine_name}.{name.lower()}"
     _check_plain(command.method, called)
-    signature = inspect.signature(command.method)
+    signature = signature_of(command.method)
     hints = _hints(command.method, called)
     annotated = _hints(command.method, called, has_extras=True)
     parameters: list[Parameter] = []

@@ -26,6 +26,7 @@ import msgspec
 from pyraft_fast._native._records import ModelMaker, new_object, new_object_with
 from pyraft_fast.machines._values import hooks, models, notices
 from pyraft_fast.machines._values.leaves import real_class
+from pyraft_fast.machines._values.signatures import signature_of
 from pyraft_fast.machines._values.stored import Stored
 
 COLLECTIONS: Final = {
@@ -278,7 +279,7 @@ def takes_init_vars(cls: Any) -> bool:
     if hook is None or not dataclasses.is_dataclass(cls):
         return False
     try:
-        inspect.signature(hook).bind(None)
+        signature_of(hook).bind(None)
     except TypeError:
         return True
     return False

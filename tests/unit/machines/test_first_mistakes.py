@@ -1,18 +1,23 @@
 """A beginner's mistakes with machines get their cause and their cure."""
 
 import dataclasses
+import sys
+from collections import Counter
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import msgspec
 import pydantic
 import pytest
 
 from pyraft_fast import Machine, Node, write
+from pyraft_fast._server.tasks.runs import check_task
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
+from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.orders import Orders
 
 
@@ -65,3 +70,35 @@ def test_a_class_that_was_defined_again_works_on_a_new_node(tmp_path: Path) -> N
             node[second]
     with Node("1", address, folder=str(tmp_path), machines=[second]) as node:
         assert node.sync[second].add("b") == ["a", "b"]
+
+
+def test_a_caller_can_patch_a_method_but_cannot_assign_a_field() -> None:
+    kind = machine({"is_open": bool, "stock": dict[str, int]}, {"is_open": True})
+    address = f"127.0.0.1:{free_port()}"
+    node = Node("1", address, machines=[kind])
+    with Cluster(kind, nodes=1) as cluster, Client(address) as client:
+        for caller in node, node.sync, node.retrying(), client, cluster, cluster.later:
+            proxy = caller[kind]
+            for field in "is_open", "stock":
+                with pytest.raises(AttributeError, match="cannot be assigned from outside"):
+                    setattr(proxy, field, False)
+            with mock.patch.object(proxy, "ping", return_value="patched"):
+                assert proxy.ping.return_value == "patched"
+
+
+def test_an_ignored_counter_is_reported_with_advice_that_works(caplog) -> None:
+    Bench(machine({"stock": dict[str, int]}, {"stock": Counter()}))
+    assert "declare it as Counter[...]" in caplog.text
+    caplog.clear()
+    run = Bench(machine({"stock": Counter[str]}, {"stock": Counter()}))
+    for amount in 30, 12:
+        run(lambda m, amount=amount: m.stock.update({"pen": amount}))
+    assert run(lambda m: m.stock["pen"]) == 42
+    assert not caplog.text
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="needs deferred annotations")
+def test_a_leader_task_may_name_a_class_that_is_not_imported() -> None:
+    async def ship(node: NotImported, token: int) -> None: ...  # noqa: F821
+
+    check_task(ship)
