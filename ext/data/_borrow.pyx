@@ -16,6 +16,9 @@ from cpython.object cimport (
 from cpython.ref cimport Py_XDECREF, Py_XINCREF
 
 from collections import deque
+from decimal import Decimal
+from enum import Enum
+from uuid import UUID
 
 cdef extern from "Python.h":
     Py_ssize_t Py_REFCNT(PyObject *)
@@ -36,8 +39,10 @@ cdef struct Listing:  # a value's name, and then its objects
     int depth
     PyObject *classes  # a tuple of those that have parts, with pydantic's models first
     Py_ssize_t models  # how many of those there are
+    bint has_hooks
 
 cdef tuple CONTAINERS = (list, set, tuple, frozenset, deque)
+cdef tuple LEAVES = (type, Enum, Decimal, UUID)
 cdef tuple EMPTY = ()  # all values share it, so its count means nothing
 
 
@@ -46,6 +51,7 @@ cdef class Loop:
     """The values of these names in a table, or with `key_of`, pairs of key and value.
 
     `records` are the classes of the values' parts, or None if the values must all be kept.
+    A record's hook may give it any other object, through which its fields can be changed.
     """
 
     cdef object table, names, fetch, key_of, resizes
@@ -62,6 +68,7 @@ cdef class Loop:
         self.classes = None if records is None else (*models, *CONTAINERS, *records)
         for at in range(RECENT):
             self.recent[at].classes, self.recent[at].models = <PyObject *>self.classes, len(models)
+            self.recent[at].has_hooks = table.form.traits.has_hooks
         self.fetch, self.resizes, self.looks = table.fetch, table.resizes, table.transaction.looks
         self.held, self.changes, self.assigned = table.held, table.changes, table.set_names
 
@@ -155,7 +162,7 @@ cdef int visit(PyObject *one, void *state) except -1:
             if at < listing.models:
                 return visit_parts(one, listing, <visitproc>visit_in_model)
             return visit_parts(one, listing, <visitproc>visit)
-    return 0
+    return listing.has_hooks and one != <PyObject *>EMPTY and not isinstance(<object>one, LEAVES)
 
 
 cdef int visit_in_model(PyObject *one, void *state) except -1:

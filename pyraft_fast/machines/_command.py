@@ -161,9 +161,9 @@ class MachineCommand:
         handler.__doc__ = method.help
         mark(
             handler,
-            level=self._lineage.old_logs.level_of(release.shape),
+            level=self._lineage.old_logs.level_of(release.former.shape),
             source=Source.MACHINE,
-            codes=partial(release.shape.codes, method),
+            codes=partial(release.former.shape.codes, method),
             machine=self._lineage.name,
             may_wait=any(other.waits for other in methods),
             is_internal=any(other.is_internal for other in methods),

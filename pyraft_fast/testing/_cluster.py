@@ -37,6 +37,7 @@ from pyraft_fast.errors import (
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.readback import ReadBack
 from pyraft_fast.machines._versions.release import classes_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._consensus import ENTRY_SECONDS, Group
@@ -75,6 +76,7 @@ class Cluster:
         self, *machines: type[Machine], nodes: int = 3, handlers: Handlers | None = None
     ) -> None:
         stop_script()
+        ReadBack.checks_all = True
         if nodes < 1:
             raise ConfigError(f"a cluster needs at least one node, not {nodes}")
         self._lock = threading.RLock()

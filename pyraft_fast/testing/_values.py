@@ -28,7 +28,8 @@ from hypothesis import strategies as st
 
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.constraints import annotate, bounds_of, check_of
-from pyraft_fast.machines._values.records import hints_of, slots_of, underlying
+from pyraft_fast.machines._values.hints import underlying
+from pyraft_fast.machines._values.records import hints_of, slots_of
 from pyraft_fast.testing._steps import keywords_of
 
 Strategy: TypeAlias = "st.SearchStrategy[Any]"
@@ -88,7 +89,7 @@ def values_of(kind: Any, own: Own = PLAIN) -> Strategy:
     if models.is_record(origin or kind):
         return st.deferred(lambda: _records(kind, own))  # it may have fields of its own type
     if underlying(kind) is not kind:
-        return values_of(underlying(kind), own)
+        return st.deferred(lambda: values_of(underlying(kind), own))  # an alias may contain itself
     if models.standard_type(kind) is not None:
         return values_of(models.standard_type(kind), own)
     if models.is_custom(kind):

@@ -1,4 +1,4 @@
-"""The steps of `MachineRules` below level 7, and the choice of the rules for a level."""
+"""The steps of `MachineRules` below level 9, and the choice of the rules for a level."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from enum import Enum
 from functools import cache
 from typing import Any, Final
 
-from pyraft_fast._commands.state.rules import STATED_EXPIRY
+from pyraft_fast._commands.state.rules import OWN_CODECS, STATED_EXPIRY
 from pyraft_fast._legacy.machines.factories import item_lacks_varying, word_lacks_varying
+from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import StoreView
@@ -21,10 +22,19 @@ TEXTS: Final = (str, bytes, tuple)
 @cache
 def rules_of(level: int) -> MachineRules:
     """The rules of a level, which all nodes of a process share."""
-    return MachineRules(level) if level >= STATED_EXPIRY else EarlierRules(level)
+    if level >= OWN_CODECS:
+        return MachineRules(level)
+    return Level8Rules(level) if level >= STATED_EXPIRY else EarlierRules(level)
 
 
-class EarlierRules(MachineRules):
+class Level8Rules(MachineRules):
+    """Stores values as release 0.8 does."""
+
+    def writer_of(self, form: ValueType) -> ValueType:
+        return former_type(form)
+
+
+class EarlierRules(Level8Rules):
     """Guesses what an assignment means, and whether a default factory is constant."""
 
     def counts_as_read(self, table: StoredDict, value: object, is_get: bool) -> bool:

@@ -8,8 +8,10 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, Final, NoReturn
 
+from pyraft_fast._commands.state.rules import OWN_CODECS
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines import conversion, steps
+from pyraft_fast._legacy.machines.former_codecs import former_shape, former_type
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
@@ -24,7 +26,7 @@ from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._values.arguments import reading
 from pyraft_fast.machines._values.fingerprinted import decoder_of
-from pyraft_fast.machines._values.rare_codecs import Model
+from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
 
@@ -61,6 +63,7 @@ class EarlierLevels:
 
     # The live code calls these through the protocol `OldLogs`.
     level_of = staticmethod(level_of)
+    former_shape = staticmethod(former_shape)
     apply_step = staticmethod(steps.apply_step)
     resume_conversion = staticmethod(conversion.resume_conversion)
     finish_conversion = staticmethod(steps.finish_conversion)
@@ -77,7 +80,7 @@ class EarlierLevels:
         self._lineages = {**self._lineages, lineage.name: lineage}
         for version, run in runs.items():
             release = lineage.releases[version]
-            keep_fingerprints(release.shape, release.methods[name])
+            keep_fingerprints(release.former.shape, release.methods[name])
             self._commands.append((lineage, release, release.methods[name], run))
         lineage.transaction.level = 0  # so that the next command calls `enter`
 
@@ -85,6 +88,8 @@ class EarlierLevels:
         """Choose the parts for a level."""
         self._restoring.close()
         lineages = [*self._lineages.values()]
+        if rules.AGREEMENTS <= level < OWN_CODECS:
+            self._use_former_codecs(lineages)
         if level == rules.COMPUTED_WRITES:
             for lineage, _, method, run in self._commands:
                 traits = method.answer.traits
@@ -114,6 +119,18 @@ class EarlierLevels:
         for command in self._commands:
             self._adapt_command(*command, level)
 
+    def _use_former_codecs(self, lineages: list[Lineage]) -> None:
+        """Store and answer as release 0.8 does. The current codecs read its arguments."""
+        for lineage in lineages:
+            for release in lineage.releases.values():
+                fields = release.machine._fields
+                codecs = {name: former_type(form) for name, form in fields.forms.items()}
+                self._replace(fields, codecs=codecs)
+                for table in release.tables.values():
+                    self._replace(table, value_codec=former_type(table.form))
+        for _, _, method, run in self._commands:
+            self._replace(run, form=former_type(method.answer))
+
     def _adapt_command(
         self, lineage: Lineage, release: Release, method: Method, run: CommandRun, level: int
     ) -> None:
@@ -127,7 +144,7 @@ class EarlierLevels:
         if level < rules.COMPLETE_VALUES:
             self._replace(run, screen=None)
         if level < rules.MACHINE_CATALOG:
-            needed = level_of(release.shape)
+            needed = level_of(release.former.shape)
             self._replace(run, admit=partial(_admit, lineage, release, method, needed))
 
     def _adapt_state(self, release: Release, level: int) -> None:

@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import inspect as kinds
 
+from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import MapCodec, Scalar
 from pyraft_fast.machines._values.fingerprinted import decoder_of
@@ -34,10 +35,11 @@ class Level4ValueType(ValueType):
     """Checks a value by decoding it again, and then stores the defaults that it lacks."""
 
     def __init__(self, exact: ValueType) -> None:
-        for name in (*SHARED, "has_limits", "has_generated"):
+        exact = former_type(exact)
+        for name in (*SHARED, "has_limits", "has_generated", "readback", "unchecked"):
             setattr(self, name, getattr(exact, name))
         traits, self._decode, self.is_fixed = exact.traits, decoder_of(exact), exact.is_frozen
-        self.escapes_null = self.has_enums = False
+        self.escapes_null = self.has_enums = self.has_iterables = self.has_open_models = False
         self._is_unusual = self._decode is None or any(map(_has_json_keys, traits.parts))
         self._has_hooks = any(record.post_init for record in traits.records)
 

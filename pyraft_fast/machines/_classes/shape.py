@@ -38,10 +38,13 @@ from pyraft_fast.machines._values.arguments import ArgumentIntake, intake_of, re
 from pyraft_fast.machines._values.codecs import ItemsCodec, MapCodec
 from pyraft_fast.machines._values.constraints import check_of
 from pyraft_fast.machines._values.fingerprinted import fingerprinted
+from pyraft_fast.machines._values.foreign import Custom
+from pyraft_fast.machines._values.hints import bind, scope_of
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.models import is_record
-from pyraft_fast.machines._values.rare_codecs import Foreign, factory_of
-from pyraft_fast.machines._values.records import bind, is_frozen
+from pyraft_fast.machines._values.places import spellings_of
+from pyraft_fast.machines._values.rare_codecs import factory_of
+from pyraft_fast.machines._values.records import is_frozen
 from pyraft_fast.machines._values.signatures import signature_of
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
@@ -147,6 +150,12 @@ class Method(NamedTuple):
             return function(*args[:count], **dict(zip(keywords, args[count:], strict=False)))
 
         return call if keywords else function
+
+    def with_forms(self, replace: Callable[[ValueType], ValueType]) -> Method:
+        """The same command, whose arguments and answer are written with other codecs."""
+        parameters = tuple(one._replace(form=replace(one.form)) for one in self.parameters)
+        more = self.more and self.more._replace(form=replace(self.more.form))
+        return self._replace(parameters=parameters, more=more, answer=replace(self.answer))
 
     def words(
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], is_stored: bool = False
@@ -375,7 +384,9 @@ class StateFields:
             self.table_classes[name] = _table_class(where, origin or hint, default, values)
         else:
             full = bind(annotated, kind, attribute)
-            self.fields[name] = ValueType(bind(hint, kind, attribute), where, hint, full)
+            self.fields[name] = ValueType(
+                bind(hint, kind, attribute), where, hint, full, scope=scope_of(kind, attribute)
+            )
             self.places[attribute] = Field(name, default)
             self._add_default(where, name, default)
 
@@ -399,15 +410,27 @@ class StateFields:
         name = self.names.get(first, first)
         rest = path[len(first) :]
         if name in self.tables and rest.startswith("[]") and "." in rest:
-            self.tables[name][1].traits.dropped.add(rest[2:])
+            self._drop_inside(self.tables[name][1], f"{first}[]", rest[2:])
         elif name in self.fields and "." in rest:
-            self.fields[name].traits.dropped.add(rest)
+            self._drop_inside(self.fields[name], first, rest)
         elif rest:
             raise ConfigError(
                 f"{self._kind.__name__} cannot drop {path!r}: name a removed field of the records "
                 'in one of its fields, as in "tickets[].legacy"'
             )
         return bool(rest)
+
+    def _drop_inside(self, form: ValueType, start: str, given: str) -> None:
+        spellings = spellings_of(form.codec, given)
+        proper = [path for path, is_proper in spellings.items() if is_proper]
+        form.traits.dropped.update(proper or [given])  # a converter's old type may have it
+        if spellings and not proper:
+            logger.warning(
+                "%s drops nothing at %r; to drop that field at every depth, write %r",
+                self._kind.__name__,
+                start + given,
+                start + min(spellings),
+            )
 
 
 def _table(
@@ -422,10 +445,12 @@ def _table(
     rest = (int if Counter in (hint, get_origin(hint)) else Any,)
     pairs = [(*(get_args(alias) or (str,)), *rest)[:2] for alias in (hint, annotated)]
     keys, values = (
-        ValueType(bind(bare, kind, name), place, bare, bind(full, kind, name))
+        ValueType(
+            bind(bare, kind, name), place, bare, bind(full, kind, name), scope=scope_of(kind, name)
+        )
         for bare, full, place in zip(*pairs, (f"{where}, its keys", where), strict=True)
     )
-    if keys.traits.is_foreign and not (isinstance(keys.codec, Foreign) and keys.is_fixed):
+    if keys.traits.is_foreign and not (isinstance(keys.codec, Custom) and keys.is_fixed):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
     if keys.traits.stated:
         raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")
@@ -498,7 +523,10 @@ def _steps(
         source = field if member.source == member.field else member.source
         old = _with_names(member.function, parameters[0], hints[parameters[0]], where)
         steps[field] = FieldMigration(
-            source, ValueType(old, where), member.function, is_record(hints.get("return"))
+            source,
+            ValueType(old, where, scope=(member.function,)),
+            member.function,
+            is_record(hints.get("return")),
         )
         used += {field, source}
     for name in used:
@@ -609,6 +637,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     hints = _hints(command.method, called)
     annotated = _hints(command.method, called, has_extras=True)
     parameters: list[Parameter] = []
+    scope = command.method, kind
     more = None
     for declared in [*signature.parameters.values()][1:]:
         if declared.name not in hints:
@@ -618,7 +647,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         what = f"{called}: {declared.name}"
         hint = hints[declared.name]
         full = bind(annotated[declared.name], kind, name)
-        form = ValueType(bind(hint, kind, name), what, hint, full, is_argument=True)
+        form = ValueType(bind(hint, kind, name), what, hint, full, is_argument=True, scope=scope)
         intake = intake_of(form, what)
         parameter = Parameter(
             declared.name, form, reading(form, what), declared.default is declared.empty, intake
@@ -646,7 +675,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         return_annotation=annotated.get("return", signature.return_annotation),
     )
     returned = _with_names(command.method, "return", hints.get("return", Any), called)
-    answer = ValueType(bind(returned, kind, name), f"{called}, its answer")
+    answer = ValueType(bind(returned, kind, name), f"{called}, its answer", scope=scope)
     version = kind.machine_version or 1
     since = _since(kind, name, command)
     if type(since) is not int or not 1 <= since <= version:

@@ -176,7 +176,7 @@ class TimerTable(StoredDict):
             raise AttributeError(f"a timer can only call a @write, and {command!r} is none")
 
         def set_timer(*args: Any, **kwargs: Any) -> None:
-            method = self._writes[command]
+            method = self._writer(command)
             transaction = self.transaction
             words = method.words(args, kwargs, is_stored=True)[1:]
             self._arguments(command, words)  # a mistake shows now, and not when the timer is due
@@ -194,6 +194,12 @@ class TimerTable(StoredDict):
             self[self._new_key() if key is None else key] = timer
 
         return set_timer
+
+    def _writer(self, command: str) -> Any:
+        """A write with the codecs that store its arguments at this level."""
+        rules = self.transaction.current_rules()
+        method = self._writes[command]
+        return method if rules.has_own_codecs else method.with_forms(rules.writer_of)
 
     def _new_key(self) -> str:
         """Timers of the same instant run in the order of their keys, so these keys grow."""
@@ -228,7 +234,7 @@ class TimerTable(StoredDict):
         if timer.command not in self._writes:
             return timer
         words = [*timer.arguments]
-        forms = self._writes[timer.command].forms
+        forms = self._writer(timer.command).forms
         for at, word in enumerate(words):
             if forms and word is not None:  # an old enum's member counts by its name
                 words[at] = plain(forms[min(at, len(forms) - 1)].root.lower(word, CONVERTED_CALL))
@@ -249,7 +255,7 @@ class TimerTable(StoredDict):
         command = timer["command"]
         words = timer["arguments"]
         values = self._arguments(command, decode(encode(words)))
-        for form, at in _with_records(self._writes[command], words):
+        for form, at in _with_records(self._writer(command), words):
             if form.traits.has_defaults:
                 unknown.note(form, words[at], values[at])
                 data = decode(encode(form.plain(values[at])))

@@ -26,7 +26,7 @@ cdef class CommandRun:
     cdef public list kinds
     cdef public list readers
     cdef public object more
-    cdef ValueType form
+    cdef public ValueType form
     cdef public object answer, own_name
     cdef object _call_in_context
     cdef bint _needs_loop

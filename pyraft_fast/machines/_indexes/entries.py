@@ -29,9 +29,9 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
+from pyraft_fast.machines._values.foreign import Custom
 from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.purpose import ANSWER, Purpose
-from pyraft_fast.machines._values.rare_codecs import Foreign
 from pyraft_fast.machines._values.value_type import ValueType
 
 NONE: Final = sort_key(None)
@@ -69,7 +69,7 @@ class Column:
                 f"{field or title} cannot be ordered: index a field with one simple type, "
                 "such as a number, a string or a date, or a list of these"
             )
-        self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, Foreign)), None)
+        self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, Custom)), None)
         is_number = self._foreign is not None and _is_integer(self._foreign)
         self.is_sorted_as_text = self._foreign is not None and not is_number
         if self._foreign is not None and _is_time(self._foreign):
@@ -118,7 +118,7 @@ class Column:
 
 
 def _is_label(codec: Codec) -> bool:
-    if not isinstance(codec, Scalar) or isinstance(codec, Foreign):
+    if not isinstance(codec, Scalar) or isinstance(codec, Custom):
         return False
     labels = kinds.EnumType, kinds.LiteralType, kinds.StrType, kinds.NoneType
     return all(isinstance(info, labels) for info in codec.infos)
@@ -140,11 +140,11 @@ def count_equal(low: Any, high: Any) -> int:
     return count
 
 
-def _is_integer(codec: Foreign) -> bool:
+def _is_integer(codec: Custom) -> bool:
     return isinstance(codec.cls, type) and issubclass(codec.cls, int)
 
 
-def _is_time(codec: Foreign) -> bool:
+def _is_time(codec: Custom) -> bool:
     return isinstance(codec.cls, type) and issubclass(codec.cls, datetime)
 
 

@@ -37,6 +37,11 @@ class MachineRules:
         self.hashes_fills = level >= rules.HASHED_FILLS
         self.refuses_unusable_bounds = level >= rules.UNUSABLE_BOUNDS
         self.has_key_ranges = level >= rules.KEY_RANGES
+        self.has_own_codecs = level >= rules.OWN_CODECS
+
+    def writer_of(self, form: ValueType) -> ValueType:
+        """The codecs with which values of a type are stored, so that every node can read them."""
+        return form
 
     def counts_as_read(self, table: AnyView, value: object, is_get: bool) -> bool:
         """Whether `get`, or else `setdefault`, lets a later assignment keep an item's expiry."""

@@ -145,7 +145,8 @@ class StoredDict(StoreView):
         self.attribute = title.partition(".")[2]
         # Values of this class need no check.
         self.kind = None if form.has_limits else form.kind
-        self.spellings = Spellings(self) if names.traits.has_spellings else None
+        is_respelled = names.traits.has_spellings or names.traits.has_changing_text
+        self.spellings = Spellings(self) if is_respelled else None
         self.is_iterated = self.has_read_items = False  # by the running command
         self.resizes = 0  # changes when it gains or loses a key, or the command ends
         self.has_warned = False
@@ -180,7 +181,8 @@ class StoredDict(StoreView):
                 if self.names.has_limits:
                     is_legacy = not self.transaction.rules.has_exact_values
                     self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
-                if is_unchecked and self.spellings is None and self.names.name(key) != name:
+                has_one_name = self.spellings is None or self.names.traits.has_changing_text
+                if is_unchecked and has_one_name and self.names.name(key) != name:
                     raise msgspec.ValidationError(f"it would come back as {key!r:.100}")
             except msgspec.DecodeError as error:
                 raise CommandError(

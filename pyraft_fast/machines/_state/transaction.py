@@ -546,6 +546,8 @@ class StoreView:
             is_new = name in self.removed
             is_legacy = not self.transaction.rules.has_exact_values
             stored = self.transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
+        elif form.has_open_models:  # to them, a dropped field is an extra and not an unknown one
+            stored = without_dropped(form, stored)
         if type(stored) is bytes and len(stored) >= LARGE_BYTES_MIN:
             old = self.found(name)
             if type(old) is bytes and len(old) < len(stored):

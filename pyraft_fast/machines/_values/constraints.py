@@ -15,8 +15,9 @@ from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin
 from msgspec import UNSET, ValidationError
 
 from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.hints import underlying
 from pyraft_fast.machines._values.limits import RULES, Limit
-from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS, underlying
+from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
 
 Check: TypeAlias = Callable[[Any], Any]  # returns the value, or raises ValidationError
 LIBRARIES: Final = ("msgspec", "annotated_types", "pydantic")

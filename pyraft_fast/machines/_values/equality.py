@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 from collections import deque
-from collections.abc import Iterable, Mapping
-from datetime import datetime
+from collections.abc import Mapping
 from typing import Any, Final
 
-from pyraft_fast.machines._values import leaves, models, records
+from pyraft_fast.machines._values import models, records
 
 PLAIN: Final = (str, bytes, int, float, list, tuple, dict)
 
@@ -36,24 +35,6 @@ def is_same(value: Any, back: Any, may_parse: bool = False) -> bool:
     if hasattr(value, "tolist"):  # the `==` of numpy's arrays gives an array
         return is_same(value.tolist(), back.tolist())
     return bool(value == back or (value != value and back != back))
-
-
-def loses_zone(value: Any, back: Any) -> bool:
-    """Whether a time inside a value has come back without its named zone, which `==` overlooks."""
-    if isinstance(value, datetime):
-        is_kept = isinstance(back, datetime) and leaves.has_named_zone(back)
-        return leaves.has_named_zone(value) and not is_kept
-    return any(map(loses_zone, _parts(value), _parts(back)))
-
-
-def _parts(value: Any) -> Iterable[Any]:
-    if isinstance(value, Mapping):
-        return value.items()
-    if isinstance(value, list | tuple | deque | set | frozenset):
-        return value
-    if models.is_model(type(value)) or dataclasses.is_dataclass(type(value)):
-        return records.fields_in(value).values()
-    return ()
 
 
 def _attributes(value: Any) -> dict[str, Any]:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Generator, Iterable, Iterator
-from datetime import datetime
 from enum import Enum
-from itertools import islice
 from typing import Any, Final, TypeAlias, get_args, get_origin
 
 from msgspec import ValidationError
@@ -14,18 +12,34 @@ from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.codecs import Scalar
-from pyraft_fast.machines._values.equality import is_comparable, is_same, loses_zone
+from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.foreign_records import ForeignRecord, find_records
+from pyraft_fast.machines._values.iterators import listed
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import Purpose
 
-ITERATED_MAX: Final = 1_000_000  # items of an `Iterable`, which may be endless
 RECORD_SCHEMAS: Final = ("model", "dataclass", "typed-dict")
 FieldPlaces: TypeAlias = list[tuple[dict[str, Any], Any]]  # each record's data, and the value
 
 
-class Foreign(Scalar):
+class Custom(Scalar):
+    """A type that msgspec does not know. Unions, keys and indexes treat it as a leaf."""
+
+    def __init__(self, cls: Any, place: notices.Place, is_optional: bool) -> None:
+        super().__init__(str | None if is_optional else str)
+        self.cls, self.place, self.is_optional, self.is_foreign = cls, place, is_optional, True
+        # Most classes with a schema of their own are strings, and catalogs record them as such.
+        self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
+        if not self.is_text:
+            self.infos[0] = kinds.CustomType(cls)
+
+    def or_none(self) -> Custom:
+        """The codec for this type or None."""
+        raise NotImplementedError
+
+
+class Foreign(Custom):
     """A type that only pydantic knows, such as `Path`. It is stored as pydantic's JSON data.
 
     Its serializer runs at every store, and its validator at every load. Either may change a value,
@@ -33,8 +47,7 @@ class Foreign(Scalar):
     """
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
-        super().__init__(str | None if is_optional else str, place)
-        self.cls, self.is_optional, self.is_foreign = cls, is_optional, True
+        super().__init__(cls, place, is_optional)
         self._adapter = models.adapter(cls)
         # pydantic writes `Literal[Kind.SOLO]` as the member's value, but does not read that.
         self._literals = {repr(arg.value): arg for arg in get_args(cls) if isinstance(arg, Enum)}
@@ -42,13 +55,7 @@ class Foreign(Scalar):
         self._enum_members: dict[str, Enum] = {}
         if isinstance(cls, type) and issubclass(cls, Enum):
             with contextlib.suppress(TypeError):
-                self._enum_members = {repr(self._written(member)): member for member in cls}
-        if _hides_parts(cls):
-            notices.warn_as_json(title_of(cls))
-        # Most classes with a schema of their own are strings, and catalogs record them as such.
-        self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
-        if not self.is_text:
-            self.infos[0] = kinds.CustomType(cls)
+                self._enum_members = {repr(self.written(member)): member for member in cls}
         self._is_iterable = (get_origin(cls) or cls) is Iterable
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
@@ -61,13 +68,14 @@ class Foreign(Scalar):
         self._has_iterators = "generator" in types
         self._is_iterator = self._is_iterable or (get_origin(cls) or cls) is Generator
 
+    def or_none(self) -> Foreign:
+        return Foreign(self.cls, self.place, True)
+
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:
             return None
         if self._is_iterable and not purpose.is_legacy:
-            if not isinstance(value, list) and purpose.is_strict and purpose.warns:
-                notices.warn_as_plain(self.place, type(value).__name__, "Iterable")
-            value = _listed(value)
+            value = listed(value)
         if purpose.warns and isinstance(value, Iterator):
             notices.warn_used_up(self.place, type(value).__name__)
         data = self._data_of(value, purpose)
@@ -124,7 +132,7 @@ class Foreign(Scalar):
         """The data as this release writes them, or None if it cannot."""
         try:
             # Writing uses up an iterator, so that takes a second copy.
-            return self._written(self._validated(plain(data)) if self._has_iterators else value)
+            return self.written(self._validated(plain(data)) if self._has_iterators else value)
         except (TypeError, ValidationError):
             return None
 
@@ -133,12 +141,18 @@ class Foreign(Scalar):
             return plain(value.get_secret_value())
         if type(value) is str and self.is_text:
             return value
-        return self._written(value, purpose.is_shown)
+        return self.written(value, purpose.is_shown)
 
-    def _written(self, value: Any, is_shown: bool = False) -> Any:
+    def written(self, value: Any, is_shown: bool = False, only_set: bool = False) -> Any:
+        """pydantic's JSON data for a value, without any check. Raises TypeError."""
         try:
             return self._adapter.dump_python(
-                value, mode="json", by_alias=True, round_trip=not is_shown, warnings=False
+                value,
+                mode="json",
+                by_alias=True,
+                round_trip=not is_shown,
+                exclude_unset=only_set,
+                warnings=False,
             )
         except ValueError as error:
             raise TypeError(str(error)) from None
@@ -146,16 +160,11 @@ class Foreign(Scalar):
     def _check(self, value: Any, data: Any, purpose: Purpose) -> None:
         """Raise TypeError unless the data give the value back."""
         back = self._value_of(plain(data), purpose)  # on a copy, which a validator may change
-        if purpose.warns and loses_zone(value, back):
-            better = "datetime itself" if isinstance(value, datetime) else "a list or a dict"
-            notices.warn_zone_lost(self.place, f"declare {better} to keep a ZoneInfo")
         if is_same(value, back):
             return
         if self._is_input_for(value, back, purpose):
             again = self._value_of(self._data_of(back, purpose), purpose)
             if is_same(back, again):
-                if purpose.is_stored and purpose.warns:
-                    notices.warn_parsed(self.place, type(value).__name__, title_of(self.cls))
                 return
         advice = ": declare a list or a dict" if _hides_parts(self.cls) else ""
         raise _changed(value, back, advice)
@@ -217,6 +226,14 @@ class Foreign(Scalar):
         return models.validated(self._adapter, data)
 
 
+def foreign_or_none(hint: Any, place: notices.Place) -> Foreign | None:
+    """pydantic's codec for a type, if it is installed and has one."""
+    try:
+        return Foreign(hint, place)
+    except TypeError:
+        return None
+
+
 def _remove_field(name: str, places: FieldPlaces) -> None:
     for fields, _ in places:
         del fields[name]
@@ -224,13 +241,6 @@ def _remove_field(name: str, places: FieldPlaces) -> None:
 
 def _changed(value: Any, back: Any, advice: str = "") -> TypeError:
     return TypeError(f"{value!r:.100} would come back as {back!r:.100}{advice}")
-
-
-def _listed(iterable: Iterable[Any]) -> list[Any]:
-    items = list(islice(iterable, ITERATED_MAX + 1))
-    if len(items) > ITERATED_MAX:
-        raise TypeError(f"an Iterable may have at most {ITERATED_MAX:,} items")
-    return items
 
 
 def _hides_parts(hint: Any) -> bool:

@@ -1,4 +1,4 @@
-"""Finds the records inside a type that only pydantic knows, as in `OrderedDict[str, Step]`.
+"""Finds the records in pydantic's JSON: inside a custom class, or in a former container.
 
 pydantic skips the fields that a class lacks. To find them, the stored data are compared with what
 pydantic writes for their value in this release.

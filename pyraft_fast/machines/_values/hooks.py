@@ -1,62 +1,132 @@
-"""Runs a record's `__post_init__` at each load, without letting it change a stored field.
+"""Makes records from their stored fields, and runs their `__post_init__` at each load.
 
-Attributes that are not fields are not stored, so the hook must derive them again. It works on
-copies of the fields. Afterwards the record gets the originals back.
+Attributes that are not fields are not stored, so the hook must derive them again. It runs on the
+real fields. So after `self.by_sku = Lookup(self.lines)`, a change through `by_sku` is a change to
+`lines`, however `Lookup` keeps them.
+
+The hook has had its effect on the fields before they were stored, and must not add the tax twice.
+What it edits is undone in place, which leaves all references to those objects valid.
 """
 
 from __future__ import annotations
 
 import copy
-import dataclasses
 import operator
 import traceback
-from collections import OrderedDict, defaultdict, deque
+from collections import deque
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from enum import Enum
+from functools import partial
+from typing import Any, Final
 from uuid import UUID
 
 import msgspec
 
-from pyraft_fast._native._records import new_object
+from pyraft_fast._native._records import ModelMaker, new_object, new_object_with
+from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.equality import is_same
 from pyraft_fast.machines._values.notices import warn_underived
+from pyraft_fast.machines._values.records import (
+    attribute_fields,
+    fields_in,
+    force_field,
+    has_fields_in_dict,
+    post_init_of,
+    slots_of,
+    takes_init_vars,
+)
 
-# As in `deepcopy`: the copies by the ids of their originals, and the originals under its own id.
-Memo: TypeAlias = dict[int, Any]
 IMMUTABLE: Final = frozenset(
     {str, int, float, bool, bytes, type(None), date, datetime, time, timedelta, Decimal, UUID}
 )
-DERIVED_DEPTH_MAX: Final = 5  # containers around a reference to a field; this also ends cycles
 
 
-def rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, Any]) -> Any:
+def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
+    """A function that makes an instance with exactly the given fields, as `copy` would."""
+    names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
+    if models.is_model(cls):
+        return ModelMaker(cls, names).make
+    if issubclass(cls, Enum):
+        return partial(_member_with, cls)
+    if issubclass(cls, dict):
+        return None
+    if issubclass(cls, msgspec.Struct) and hook:
+        return partial(_rebuild_struct, cls)
+    if issubclass(cls, tuple):  # a subclass may have a `__new__` that changes its arguments
+        return lambda fields: tuple.__new__(cls, fields.values())
+    if issubclass(cls, msgspec.Struct):
+        return lambda fields: cls(**fields)
+    if hook and not takes_init_vars(cls):
+        return partial(_rebuild_derived, cls, hook)
+    return partial(new_object_with if has_fields_in_dict(cls) else new_object, cls)
+
+
+def _member_with(cls: type[Enum], fields: dict[str, Any]) -> Enum:
+    """The member with these fields, in an enum that is also a dataclass or a named tuple."""
+    for member in cls:
+        if fields_in(member) == fields:
+            return member
+    raise msgspec.ValidationError(f"{cls.__name__} has no member with {fields!r:.100}")
+
+
+def _rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, Any]) -> Any:
     """An instance with exactly these fields, and the other attributes that its hook sets."""
-    memo: Memo = {}
-    record = new_object(cls, copied_fields(fields, memo))
+    contents = Contents(fields)
+    record = new_object(cls, fields)
     try:
         hook(record)
     except Exception as error:  # it checks new values, not stored ones
         warn_underived(cls, error)
+    contents.restore(fields)
+    has_derived = len(getattr(record, "__dict__", ())) > len(fields)
     for name, value in fields.items():
-        object.__setattr__(record, name, value)
-    if memo:
-        attributes = getattr(record, "__dict__", {})
-        derived = {name: item for name, item in attributes.items() if name not in fields}
-        attributes.update(point_back(derived, memo, cls.__module__))
+        if not (has_derived and _may_stay(getattr(record, name, None), value)):
+            object.__setattr__(record, name, value)
     return record
 
 
-def rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
-    """A struct with exactly these fields. It cannot be made without running its hook."""
+def derive_private(model: Any) -> None:
+    """Let a pydantic model's hook set its private attributes, and nothing else."""
+    fields = {**vars(model)}
+    others = {name: getattr(model, name) for name in models.OTHER_CONTENTS}
+    contents, other_contents = Contents(fields), Contents(others)
     try:
-        struct = cls(**copied_fields(fields, {}))
+        model.model_post_init(None)
+    except Exception as error:  # it checks new values, not stored ones
+        warn_underived(type(model), error)
+    contents.restore(fields)
+    other_contents.restore(others)
+    if models.private_of(model):
+        for name, value in vars(model).items():
+            if _may_stay(value, fields.get(name)):
+                fields[name] = value
+    for name, value in (("__dict__", fields), *others.items()):
+        if getattr(model, name) is not value:
+            object.__setattr__(model, name, value)
+
+
+def _may_stay(assigned: Any, loaded: Any) -> bool:
+    """Whether the hook has only copied a field, as in `self.lines = list(self.lines)`.
+
+    What it has derived afterwards refers to the copy.
+    """
+    if assigned is loaded or type(loaded) in IMMUTABLE or type(assigned) is not type(loaded):
+        return False
+    return is_same(loaded, assigned) and repr(loaded) == repr(assigned)  # 1.50 equals 1.5
+
+
+def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
+    """A struct with exactly these fields. It cannot be made without running its hook."""
+    contents = Contents(fields)
+    try:
+        struct = cls(**fields)
     except Exception as error:  # as for a date that must lie ahead
         struct = _refused_struct(cls, error)
-    assign = msgspec.structs.force_setattr if cls.__struct_config__.frozen else setattr
+    contents.restore(fields)
     for name, value in fields.items():
-        assign(struct, name, value)
+        force_field(struct, name, value)
     return struct
 
 
@@ -69,78 +139,68 @@ def _refused_struct(cls: type, error: Exception) -> Any:
     raise error
 
 
-def copied_fields(fields: dict[Any, Any], memo: Memo) -> dict[Any, Any]:
-    """Deep copies of a dict's values. For the usual classes, `deepcopy` is several times slower."""
-    return _copied_values(fields, memo, DERIVED_DEPTH_MAX)
+class Contents:
+    """What the containers and records in some fields hold, before a hook runs."""
+
+    def __init__(self, fields: dict[str, Any]) -> None:
+        self._containers: list[tuple[Any, Any]] = []  # each with a shallow copy
+        self._records: list[tuple[Any, dict[str, Any]]] = []  # each with its fields
+        self._opaque: list[tuple[str, Any]] = []  # deep copies of the fields with other objects
+        self._seen: set[int] = set()
+        for name, value in fields.items():
+            if type(value) not in IMMUTABLE and not self._save(value):
+                self._opaque.append((name, copy.deepcopy(value)))
+
+    def _save(self, value: Any) -> bool:
+        """Returns False if the value has a part that cannot be restored in place, like an array."""
+        is_known = True
+        pending = [value]
+        while pending:
+            part = pending.pop()
+            kind: Any = type(part)
+            if kind in IMMUTABLE or id(part) in self._seen:
+                continue
+            self._seen.add(id(part))
+            if (names := attribute_fields(kind)) is not None:
+                fields = {}
+                for name in names:
+                    fields[name] = getattr(part, name, msgspec.UNSET)
+                self._records.append((part, fields))
+                pending.extend(fields.values())
+                for name in models.OTHER_CONTENTS:
+                    pending.append(getattr(part, name, None))
+            elif isinstance(part, dict):
+                self._containers.append((part, dict(part)))
+                pending.extend(part.values())
+            elif isinstance(part, (list, set, bytearray, deque)):
+                self._containers.append((part, list(part)))
+                pending.extend(part)
+            elif isinstance(part, (tuple, frozenset)):
+                pending.extend(part)
+            elif not isinstance(part, Enum):
+                is_known = False
+        return is_known
+
+    def restore(self, fields: dict[str, Any]) -> None:
+        """Undo all edits. A field that cannot be restored is replaced in `fields`."""
+        for record, saved in self._records:
+            for name, value in saved.items():
+                if getattr(record, name, msgspec.UNSET) is not value:
+                    force_field(record, name, value)
+        for container, items in self._containers:
+            if not _has_items(container, items):
+                container.clear()
+                if isinstance(container, (dict, set)):
+                    container.update(items)
+                else:
+                    container.extend(items)
+        for name, backup in self._opaque:
+            if not is_same(backup, fields[name]):
+                fields[name] = backup
 
 
-def _copied_values(fields: dict[Any, Any], memo: Memo, depth: int) -> dict[Any, Any]:
-    copies = fields.copy()
-    for name, value in fields.items():
-        if type(value) not in IMMUTABLE:
-            copies[name] = _copied(value, memo, depth)
-    return copies
-
-
-def _copied(value: Any, memo: Memo, depth: int) -> Any:
-    kind: Any = type(value)
-    if kind in IMMUTABLE:
-        return value
-    if depth == 0 or id(value) in memo:  # compiled code must not recurse without a bound
-        return copy.deepcopy(value, memo)
-    duplicate: Any
-    if kind is list:
-        duplicate = memo[id(value)] = []
-        duplicate.extend([_copied(item, memo, depth - 1) for item in value])
-    elif kind is dict:
-        duplicate = memo[id(value)] = {}
-        duplicate.update(_copied_values(value, memo, depth - 1))
-    elif _is_plain_dataclass(kind):
-        duplicate = memo[id(value)] = object.__new__(kind)
-        duplicate.__dict__.update(_copied_values(value.__dict__, memo, depth - 1))
-    else:
-        return copy.deepcopy(value, memo)
-    memo.setdefault(id(memo), []).append(value)
-    return duplicate
-
-
-def _has_only_a_dict(cls: type) -> bool:
-    if not dataclasses.is_dataclass(cls) or hasattr(cls, "__deepcopy__"):
+def _has_items(container: Any, saved: Any) -> bool:
+    """Whether a container still holds the very same objects, in the same order."""
+    if len(container) != len(saved) or not all(map(operator.is_, container, saved)):
         return False
-    has_slots = any(vars(base).get("__slots__") for base in cls.__mro__)
-    return cls.__dictoffset__ != 0 and not has_slots
-
-
-_is_plain_dataclass: Final = lru_cache(maxsize=1024)(_has_only_a_dict)
-
-
-def point_back(derived: dict[str, Any] | None, memo: Memo, module: str) -> Any:
-    """Let the attributes that a hook has derived from copies refer to their originals.
-
-    Otherwise `course.by_name["ann"].paid += 5` would change a copy of `course.climbers[0]`.
-    Containers and instances of the classes in `module` are changed in place.
-    """
-    if not derived or IMMUTABLE.issuperset(map(type, derived.values())):
-        return derived
-    originals = {id(memo[id(original)]): original for original in memo.get(id(memo), ())}
-    return _with_originals(derived, originals, module, DERIVED_DEPTH_MAX)
-
-
-def _with_originals(value: Any, originals: dict[int, Any], module: str, depth: int) -> Any:
-    if id(value) in originals or depth == 0:
-        return originals.get(id(value), value)
-    if type(value) is tuple:
-        items = [_with_originals(item, originals, module, depth - 1) for item in value]
-        return value if all(map(operator.is_, items, value)) else tuple(items)
-    parts = getattr(value, "__dict__", value) if type(value).__module__ == module else value
-    if type(parts) in (dict, defaultdict, OrderedDict):
-        entries = list(parts.items())
-    elif type(parts) in (list, deque):
-        entries = list(enumerate(parts))
-    else:
-        return value
-    for at, item in entries:
-        original = _with_originals(item, originals, module, depth - 1)
-        if original is not item:
-            parts[at] = original
-    return value
+    return type(saved) is list or all(map(operator.is_, container.values(), saved.values()))

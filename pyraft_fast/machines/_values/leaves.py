@@ -13,7 +13,6 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
-from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.purpose import Purpose
 
 # In place of the "T" in a time without a zone whose `fold` is 1, as `datetime.now()` gives when
@@ -112,14 +111,12 @@ def has_named_zone(value: datetime) -> bool:
         return True
 
 
-def lower_datetime(value: datetime, purpose: Purpose, place: notices.Place) -> Any:
+def lower_datetime(value: datetime, purpose: Purpose) -> Any:
     """A time with a zone. msgpack would move it to UTC."""
     zone = value.tzinfo
     if purpose.has_zones and isinstance(zone, (ZoneInfo, MissingZone)) and zone.key:
         clock = value.replace(tzinfo=None) if purpose.is_legacy else value
         return f"{clock.isoformat()}[{zone.key} {value.fold}]"
-    if purpose.warns and purpose.has_zones and has_named_zone(value):
-        notices.warn_zone_lost(place, "use zoneinfo.ZoneInfo(name) as its tzinfo")
     offset = value.utcoffset()
     if purpose.is_key or not offset or offset.total_seconds() % 60:  # RFC 3339 has whole minutes
         return value.astimezone(timezone.utc)

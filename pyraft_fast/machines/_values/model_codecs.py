@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import operator
-from copy import deepcopy
 from functools import cached_property, reduce
 from typing import Any
 
 import msgspec
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines._values import hooks, models, notices
+from pyraft_fast.machines._values import hooks, models
 from pyraft_fast.machines._values.codecs import (
     GIVEN,
     TAG,
@@ -77,9 +76,7 @@ class Model(PydanticCodec):
 
     def set_fields(self, fields: list[tuple[RecordField, Codec]]) -> None:
         super().set_fields(fields)
-        self._extras = Anything(notices.place_of(self.cls, "model_extra"))
-        self._examined: set[str] = set()  # the private attributes that were reported or are derived
-        self._private_with_defaults = models.private_with_defaults(self.cls)
+        self._extras = Anything()
         infos = models.fields_of(self.cls)
         self._placeholders: dict[int, Any] = {}  # by the position of the field
         for at, (field, codec) in enumerate(self.fields):
@@ -108,30 +105,6 @@ class Model(PydanticCodec):
             data[GIVEN] = sorted(
                 self.stored_names.get(name, name) for name in value.model_fields_set
             )
-        if value.__pydantic_private__ is not None and purpose.warns:
-            self._warn_private(value)
-
-    def _warn_private(self, model: Any) -> None:
-        """Report the private attributes that a load would reset, unless the hook derives them."""
-        for name in self._private_with_defaults - model.__pydantic_private__.keys():
-            notices.warn_deleted(notices.place_of(self.cls, name))
-        for name, item in model.__pydantic_private__.items():
-            if name in self._examined or models.is_initial(self.cls, name, item):
-                continue
-            self._examined.add(name)
-            if not self._derives(model, name):
-                notices.warn_undeclared(self.cls, {name})
-
-    def _derives(self, model: Any, name: str) -> bool:
-        """Whether the model's own hook gives a private attribute a value at a load."""
-        if not models.has_own_hook(self.cls):
-            return False
-        try:
-            fields = {field.name: getattr(model, field.name) for field, _ in self.fields}
-            loaded = self.lift_extras(self.make(fields), model.model_extra or {})
-            return not models.is_initial(self.cls, name, loaded.__pydantic_private__[name])
-        except Exception:  # it has set no such attribute, or the fields cannot be copied
-            return False
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         if not (isinstance(data, dict) and GIVEN in data):
@@ -156,20 +129,12 @@ class Model(PydanticCodec):
             given = msgspec.convert(data[GIVEN], list[str])
             model.model_fields_set.update(own.get(name, name) for name in given)
         if self.cls.__pydantic_post_init__:
-            self._derive_private(model)
+            self.derive_private(model)
         return model
 
-    def _derive_private(self, model: Any) -> None:
-        """Private attributes are not stored. The model's hook sets them on a copy."""
-        memo: hooks.Memo = {}
-        hooks.copied_fields(vars(model), memo)
-        derived = deepcopy(model, dict(memo))
-        try:
-            derived.model_post_init(None)
-        except Exception as error:  # it checks new values, not stored ones
-            notices.warn_underived(self.cls, error)
-        private = hooks.point_back(derived.__pydantic_private__, memo, self.cls.__module__)
-        object.__setattr__(model, "__pydantic_private__", private)
+    def derive_private(self, model: Any) -> None:
+        """Set the private attributes, which are not stored."""
+        hooks.derive_private(model)
 
 
 class ModelChoice(Choice):

@@ -21,6 +21,7 @@ STANDARD_TYPES: Final = {
     "AwareDatetime": datetime, "NaiveDatetime": datetime, "PastDatetime": datetime,
     "FutureDatetime": datetime, "PastDate": date, "FutureDate": date, "EmailStr": str,
 }  # fmt: skip
+OTHER_CONTENTS: Final = ("__pydantic_extra__", "__pydantic_fields_set__")  # besides its fields
 OUTPUT_KEYS: Final = (  # of a core schema
     "serialization",
     "serialization_exclude",
@@ -222,20 +223,17 @@ def is_initial(cls: Any, name: str, value: Any) -> bool:
     return declared is not None and is_default(declared, value)
 
 
-def private_with_defaults(cls: Any) -> set[str]:
-    """The names of the private attributes that every new instance of a model has."""
-    undefined = sys.modules["pydantic_core"].PydanticUndefined
-    return {
-        name
-        for name, declared in cls.__private_attributes__.items()
-        if declared.default is not undefined or declared.default_factory is not None
-    }
+def private_of(model: Any) -> dict[str, Any]:
+    """The private attributes of a model."""
+    return getattr(model, "__pydantic_private__", None) or {}
 
 
 def has_own_hook(cls: Any) -> bool:
     """Whether a program has written a model's `model_post_init`. pydantic adds and wraps some."""
     hook = inspect.unwrap(cls.model_post_init)
-    while hook.__name__ == "wrapped_model_post_init":  # pydantic 2.10 does not mark its wrapper
+    while (
+        getattr(hook, "__name__", "") == "wrapped_model_post_init"
+    ):  # pydantic 2.10 does not mark its wrapper
         hook = inspect.getclosurevars(hook).nonlocals["original_model_post_init"]
     return bool(hook.__module__.partition(".")[0] != "pydantic")
 

@@ -29,20 +29,16 @@ class Place:
             logger.warning("%s: %s", self.title, message % args)
 
 
-UNNAMED: Final = Place("a value")  # for the codecs that no annotation stands for
-
-
 def place_of(cls: Any, field: str) -> Place:
     """The place of a record's field, which all types that contain the record share."""
     places = _FIELDS.setdefault(cls, {})
     return places.setdefault(field, Place(f"{cls.__name__}.{field}"))
 
 
-def warn_undeclared(cls: Any, names: set[Any]) -> None:
-    """Report attributes that are not stored. Programs may rely on a type to strip them."""
-    if names and cls not in _WARNED:
+def warn_undeclared(cls: Any, name: Any) -> None:
+    """Report an attribute that is not stored. Programs may rely on a type to strip it."""
+    if cls not in _WARNED:
         _WARNED.add(cls)
-        name = min(names, key=str)
         logger.warning("%s does not declare %.100r, so that is not stored", cls.__name__, name)
 
 
@@ -56,14 +52,6 @@ def warn_underived(cls: Any, error: Exception) -> None:
             cls.__name__,
             error,
         )
-
-
-@cache
-def warn_as_text(place: Place, kind: str) -> None:
-    """Report a value that becomes text. Programs may rely on `str` to spell out a UUID."""
-    logger.warning(
-        "%s: a %s is stored where str is declared, and comes back as text", place.title, kind
-    )
 
 
 @cache
@@ -88,26 +76,6 @@ def warn_lacking(name: str) -> None:
     )
 
 
-def warn_as_plain(place: Place, kind: str, declared: str) -> None:
-    """Report a value that fits its type, and comes back as plain data that do not equal it."""
-    place.warn_once(
-        "a %s is stored or sent where %s is declared, and comes back as plain data, such as a "
-        "list, dict or string: declare its own type",
-        kind,
-        declared,
-    )
-
-
-def warn_parsed(place: Place, kind: str, declared: str) -> None:
-    """Report a value that pydantic turns into another one, such as a text for an `HttpUrl`."""
-    place.warn_once(
-        "a %s is stored where %s is declared, and comes back as pydantic parses it: validate it "
-        "first",
-        kind,
-        declared,
-    )
-
-
 def warn_used_up(place: Place, kind: str) -> None:
     """Report an iterator, of which only the remaining items are stored."""
     place.warn_once("a %s is an iterator, which storing uses up: declare a list", kind)
@@ -120,37 +88,4 @@ def warn_unchecked_records(place: Place, declared: str) -> None:
         "and Stored has no effect: a renamed field would read as its default, and records in a "
         "set would lose a newer release's fields. Keep records in a list or a dict",
         declared,
-    )
-
-
-def warn_deleted(place: Place) -> None:
-    """Report a private attribute whose default a load would restore."""
-    place.warn_once("it was deleted, but comes back with its default: make it a field")
-
-
-def warn_zone_lost(place: Place, advice: str) -> None:
-    """Report a time that keeps its instant, but no longer follows its zone into summer time."""
-    place.warn_once("a datetime loses its time zone, and keeps only its instant: %s", advice)
-
-
-def warn_if_rounded(place: Place, number: Any) -> None:
-    """Report an int or a Decimal that no float equals, where it is about to become one."""
-    try:
-        is_exact = float(number) == number or number != number
-    except (OverflowError, ValueError):  # such a number is refused
-        return
-    if not is_exact:
-        place.warn_once(
-            "a number is rounded, because float is declared: declare %s to keep all its digits",
-            type(number).__name__,
-        )
-
-
-@cache
-def warn_as_json(title: str) -> None:
-    """Report a type that refuses many of its values."""
-    logger.warning(
-        "%s is stored and sent as pydantic's JSON, so values with secrets or excluded fields are "
-        "refused: declare a list or a dict",
-        title,
     )

@@ -1,13 +1,20 @@
-"""Finds the parts of a type by their paths, such as ".lines[].note".
+"""Names the parts of a type by their paths, such as ".lines[].note".
 
-A name alone does not identify a field, since `Order` and `Line` may both have a `note`.
+A name alone does not identify a field, since `Order` and `Line` may both have a `note`. A class
+has a path for each place where it is used, except inside itself.
+
+Ten classes that contain each other would have millions of paths. So in a type with more than
+PATHS_MAX, each class has only one, its *home*: the shortest path that leads to it.
 """
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter
 from collections.abc import Iterator
-from functools import lru_cache
+from functools import cache, lru_cache
+from itertools import count
+from typing import Final, NamedTuple
 
 from pyraft_fast.machines._values.codecs import (
     Choice,
@@ -19,32 +26,144 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.foreign_records import names_by_alias
+from pyraft_fast.machines._values.revised import Revised
+
+# Catalogs depend on these two. Release 0.8 listed all paths, as far as it could ever get.
+PATHS_MAX: Final = 10_000
+FORMER_PATHS_MAX: Final = 2_000_000
 
 
-def places_in(
-    codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()
-) -> Iterator[tuple[str, Codec, bool]]:
-    """The parts of a type with their paths. The flag is False for a record inside itself."""
-    yield path, codec, codec not in outer
-    inner: list[tuple[str, Codec]] = []
+class Step(NamedTuple):
+    """The way from a type to a part of it."""
+
+    path: str  # for schemas, `drops` and messages
+    label: str  # for the catalog's labels: with the tags of unions, and no positions of fields
+    codec: Codec
+
+
+def steps_of(codec: Codec) -> list[Step]:
+    """The parts directly inside a type. No other function spells a path."""
     match codec:
         case ItemsCodec():
-            inner = [("[]", codec.item)]
+            return [Step("[]", "[]", codec.item)]
         case TupleCodec():
-            inner = [(f"[{at}]", item) for at, item in enumerate(codec.items)]
+            return [Step(f"[{at}]", f"[{at}]", item) for at, item in enumerate(codec.items)]
         case MapCodec():
-            inner = [(".keys()", codec.key), ("[]", codec.item)]
+            return [Step(".keys()", ".keys()", codec.key), Step("[]", "[]", codec.item)]
         case Choice():
-            tags = {
-                member: "".join(f"({tag})" for tag in codec.tags[member].values())
-                for member in codec.tags
-            }
-            inner = [(tags.get(member, ""), member) for member in codec.members]
-        case RecordCodec() if codec not in outer:
-            inner = [(f".{field.stored_name}", child) for field, child in codec.fields]
+            return [
+                Step("", "".join(f"({tag})" for tag in codec.tags.get(member, {}).values()), member)
+                for member in codec.members
+            ]
+        case RecordCodec():
+            return [
+                Step(
+                    f"[{at}]" * codec.is_array + f".{field.stored_name}",
+                    f".{field.stored_name}",
+                    inner,
+                )
+                for at, (field, inner) in enumerate(codec.fields)
+            ]
+        case Revised():
+            return [Step("", "", codec.own)]
+    return []
+
+
+@lru_cache(maxsize=1024)
+def homes_in(root: Codec, is_former: bool = False) -> dict[Codec, Step]:
+    """The way to the home of each record, or nothing if a type has few enough paths."""
+    if not _has_more_paths(root, FORMER_PATHS_MAX if is_former else PATHS_MAX):
+        return {}
+    homes: dict[Codec, Step] = {}
+    serials = count()
+    pending = [(0, "", "", next(serials), root)]
+    while pending:
+        _, path, label, _, codec = heapq.heappop(pending)
+        if codec in homes:
+            continue
+        if isinstance(codec, RecordCodec):
+            homes[codec] = Step(path, label, codec)
+        for step in steps_of(codec):
+            inner = path + step.path
+            heapq.heappush(
+                pending, (len(inner), inner, label + step.label, next(serials), step.codec)
+            )
+    return homes
+
+
+def _has_more_paths(root: Codec, limit: int) -> bool:
+    children = cache(lambda codec: [*codec.children()])
+    pending: list[tuple[Codec, frozenset[Codec]]] = [(root, frozenset())]
+    while pending and limit >= 0:
+        codec, outer = pending.pop()
+        if isinstance(codec, RecordCodec):
+            outer |= {codec}
+        limit -= len(children(codec))
+        pending += [(child, outer) for child in children(codec) if child not in outer]
+    return limit < 0
+
+
+class Unfolding:
+    """Says where one pass through a type lists the fields of each record."""
+
+    def __init__(self, root: Codec, is_former: bool) -> None:
+        self._unlisted = dict(homes_in(root, is_former))
+        self.numbers = {codec: number for number, codec in enumerate(self._unlisted)}
+
+    def enters(self, record: Codec, label: str, outer: tuple[Codec, ...]) -> bool:
+        """Whether to list a record's fields here. `outer` are the records around it."""
+        if not self.numbers:
+            return record not in outer
+        is_home = record in self._unlisted and self._unlisted[record].label == label
+        if is_home:
+            del self._unlisted[record]
+        return is_home
+
+
+def places_in(root: Codec, is_former: bool = False) -> Iterator[tuple[str, Codec, bool]]:
+    """The parts of a type with their labels. The flag is False for a record listed elsewhere."""
+    unfolding = Unfolding(root, is_former)
+    pending: list[tuple[str, Codec, tuple[Codec, ...]]] = [("", root, ())]
+    while pending:
+        label, codec, outer = pending.pop()
+        is_entered = True
+        if isinstance(codec, RecordCodec):
+            is_entered = unfolding.enters(codec, label, outer)
             outer = (*outer, codec)
-    for step, child in inner:
-        yield from places_in(child, path + step, outer)
+        yield label, codec, is_entered
+        if is_entered:
+            pending += [
+                (label + step.label, step.codec, outer) for step in reversed(steps_of(codec))
+            ]
+
+
+def spellings_of(root: Codec, given: str) -> dict[str, bool]:
+    """The proper paths of a field that a program names. It may leave out a NamedTuple's positions.
+
+    The flag is False if `given` leads into a class that it is inside of, and so names nothing.
+    """
+    way, _, name = given.rpartition(".")
+    homes = homes_in(root)
+    found: dict[str, bool] = {}
+    seen = set()
+    pending: list[tuple[Codec, str, str, dict[Codec, str], bool]] = [(root, way, "", {}, True)]
+    while pending:
+        codec, rest, path, outer, is_proper = pending.pop()
+        if codec in homes:
+            path = homes[codec].path
+        elif codec in outer:
+            path, is_proper = outer[codec], False
+        if (codec, rest, path, is_proper) in seen:
+            continue
+        seen.add((codec, rest, path, is_proper))
+        if isinstance(codec, RecordCodec):
+            outer = outer | {codec: path}
+            if not rest:
+                found[f"{path}.{name}"] = is_proper
+        for step in steps_of(codec):
+            for text in filter(rest.startswith, {step.path, step.path and step.label}):
+                pending.append((step.codec, rest[len(text) :], path + step.path, outer, is_proper))
+    return found
 
 
 @lru_cache(maxsize=1024)

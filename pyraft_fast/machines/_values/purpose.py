@@ -29,7 +29,7 @@ class Purpose:
         self.is_converted = "converted" in rules  # parts of the value may be data already
         self.is_probe = "probe" in rules  # it ends before the first default factory would run
         self.is_legacy = "legacy" in rules  # below level 7: it stores and refuses just as 0.6 does
-        # It reports values that would change, unless it only tries an alternative of a union.
+        # It reports types that need care, unless it only tries an alternative of a union.
         self.warns = (self.is_strict or self.is_call) and "trial" not in rules
         self.carrier: Any = None  # the `UnknownFields` that are told of each record
         self.takes_notes = "notes" in rules

@@ -21,14 +21,13 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._values.foreign import Foreign
-from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import LEGACY_TRIAL, TRIAL, Purpose
 
-__all__ = ["Counts", "DefaultMap", "Deque", "Foreign", "Model", "Tagged", "factory_of"]
-
 MAXLEN: Final = "@maxlen"  # in the first element of a deque that has one
+# The tag of a union inside a union. Release 0.8 took it from Python, which changed it in 3.14.
+UNION: Final = "Union"
+FORMER_UNION: Final = "UnionType"
 
 
 class Deque(ItemsCodec):
@@ -100,39 +99,68 @@ def factory_of(codec: Codec) -> Callable[[], Any]:
     raise TypeError("the values of this defaultdict have no empty value: use a dict")
 
 
+class Backlink(Codec):
+    """An alias inside itself. It stands for the type that is `distance` annotations further out."""
+
+    def __init__(self, distance: int) -> None:
+        super().__init__()
+        self.distance = distance
+        self.target = Codec()  # until that type is built
+        self.is_foreign = True
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        return self.target.lower(value, purpose)
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        return self.target.lift(data, purpose)
+
+
+def respelled(tag: str) -> str:
+    """The other tag that a union inside a union may have. Other tags stay as they are."""
+    name = tag.rstrip("+")
+    return {UNION: FORMER_UNION, FORMER_UNION: UNION}.get(name, name) + tag[len(name) :]
+
+
 class Tagged(Choice):
     """A union whose alternatives look alike once they are stored, such as `UUID | str`.
 
     A value becomes a pair like ("UUID", "0b1c..."). Redis clients use only its second half.
+    `sent_as` has the names that differ in arguments and answers, whose reader may run release 0.8.
     """
 
-    def __init__(self, alternatives: dict[str, Codec], is_optional: bool) -> None:
+    def __init__(
+        self, alternatives: dict[str, Codec], is_optional: bool, sent_as: dict[str, str]
+    ) -> None:
         super().__init__([], {})
-        self._alternatives, self.is_foreign = alternatives, True
+        self.alternatives, self.is_foreign = alternatives, True
         self._pairs = {name: TupleCodec([Scalar(str), of]) for name, of in alternatives.items()}
         self.members = [*self._pairs.values()]
         if is_optional:
             self.members.append(Scalar(type(None)))
         self.tags = {pair: {TAG: name} for name, pair in self._pairs.items()}
+        self._sent_as = sent_as
+        self._readable = {respelled(name): pair for name, pair in self._pairs.items()} | self._pairs
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None:
             return self.members[-1].lower(None, purpose)
         if purpose.is_converted and type(value) is list:
             match value:
-                case [str(name), data] if name in self._alternatives:
-                    return name, self._alternatives[name].lower(data, purpose)
+                case [str(name), _] if name in self._readable:
+                    return self._readable[name].lower(value, purpose)
         name = self._best_name(value, LEGACY_TRIAL if purpose.is_legacy else TRIAL)
-        data = self._alternatives[name].lower(value, purpose)
-        return data if purpose.is_shown else (name, data)
+        data = self.alternatives[name].lower(value, purpose)
+        if purpose.is_shown:
+            return data
+        return name if purpose.is_stored else self._sent_as.get(name, name), data
 
     def _best_name(self, value: Any, strictly: Purpose) -> str:
         """The alternative that gives a value back: with its class if possible, or else equal."""
         flaws: dict[str, tuple[bool, bool]] = {}
         # `str` comes last for other values, because it takes most of them as text.
         last = "" if isinstance(value, str) else "str"
-        for name in sorted(self._alternatives, key=lambda name: name == last):
-            codec = self._alternatives[name]
+        for name in sorted(self.alternatives, key=lambda name: name == last):
+            codec = self.alternatives[name]
             with contextlib.suppress(TypeError, ValueError, ValidationError):
                 back = codec.lift(decode(encode(codec.lower(value, strictly))), strictly)
                 flaws[name] = type(back) is not type(value), back != value
@@ -144,7 +172,7 @@ class Tagged(Choice):
 
     def member(self, data: Any) -> Codec:
         is_pair = isinstance(data, list | tuple) and len(data) == 2 and type(data[0]) is str
-        return self._pairs.get(data[0] if is_pair else "", self.members[-1])
+        return self._readable.get(data[0] if is_pair else "", self.members[-1])
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if data is None:
@@ -152,11 +180,11 @@ class Tagged(Choice):
         if not purpose.is_text:
             with contextlib.suppress(ValidationError):
                 pair = self.member(data).lift(data, purpose)
-                if pair[0] in self._pairs:
+                if pair[0] in self._readable:
                     return pair[1]
         readings = []
         if not purpose.is_strict:
-            for codec in self._alternatives.values():
+            for codec in self.alternatives.values():
                 with contextlib.suppress(ValidationError):
                     readings.append(codec.lift(data, purpose))
         if not readings:

@@ -9,13 +9,12 @@ from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
 from enum import Enum
-from functools import partial
+from functools import lru_cache, partial
 from typing import (
     Annotated,
     Any,
     Final,
     NamedTuple,
-    TypeVar,
     get_args,
     get_origin,
     get_type_hints,
@@ -23,11 +22,11 @@ from typing import (
 
 import msgspec
 
-from pyraft_fast._native._records import ModelMaker, new_object, new_object_with
-from pyraft_fast.machines._values import hooks, models, notices
-from pyraft_fast.machines._values.leaves import real_class
+from pyraft_fast._native._records import new_object
+from pyraft_fast.machines._values import models, notices
+from pyraft_fast.machines._values.hints import bind, underlying
 from pyraft_fast.machines._values.signatures import signature_of
-from pyraft_fast.machines._values.stored import Stored
+from pyraft_fast.machines._values.stored import Stored, among, split
 
 COLLECTIONS: Final = {
     list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Collection: list,
@@ -111,6 +110,31 @@ def slots_of(cls: Any) -> Iterator[RecordField]:
             yield _dataclass_slot(declared)._replace(is_compared=declared.compare)
 
 
+@lru_cache(maxsize=4096)
+def attribute_fields(cls: Any) -> tuple[str, ...] | None:
+    """The names of the fields that a record keeps in attributes. None for other classes."""
+    if not models.is_record(cls) or issubclass(cls, dict | tuple | Enum):
+        return None
+    return tuple(field.name for field in slots_of(cls))
+
+
+def force_field(record: Any, name: str, value: Any) -> None:
+    """Set a field without any validation, even if the record is frozen."""
+    if not isinstance(record, msgspec.Struct):
+        object.__setattr__(record, name, value)
+    elif record.__struct_config__.frozen:
+        msgspec.structs.force_setattr(record, name, value)
+    else:
+        setattr(record, name, value)
+
+
+def has_hook(cls: Any) -> bool:
+    """Whether each load of a record runs a hook that the program has written."""
+    if models.is_model(cls):
+        return models.has_own_hook(cls)
+    return post_init_of(cls) is not None and not takes_init_vars(cls)
+
+
 def fields_in(value: Any) -> dict[Any, Any]:
     """The fields of a record or a dict, by the names that msgspec would write."""
     if isinstance(value, dict) or models.is_model(type(value)):
@@ -177,7 +201,16 @@ def hints_of(hint: Any) -> dict[str, Any]:
     return {slot.name: bind(hints.get(slot.name, Any), hint, slot.name) for slot in slots_of(cls)}
 
 
-def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
+def stated_names(cls: Any) -> dict[str, str]:
+    """The fields to which `Stored` gives a name, by that name."""
+    if models.is_validated(cls):
+        hows = {name: among(info.metadata)[1] for name, info in models.fields_of(cls).items()}
+    else:
+        hows = {name: split(underlying(hint))[1] for name, hint in hints_of(cls).items()}
+    return {how.name: name for name, how in hows.items() if how and how.name}
+
+
+def checks_of(cls: Any, rebuild: Any) -> tuple[Callable[[Any], None], ...]:
     """The functions that raise for an instance that would not come back as it is."""
     if issubclass(cls, dict):
         return ()
@@ -188,7 +221,7 @@ def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
         hasattr(one, "__set__") and not inspect.ismemberdescriptor(one) for one in declared
     )
     if has_setters:
-        checks.append(partial(_check_rebuilt, rebuilder(cls), names))
+        checks.append(partial(_check_rebuilt, rebuild, names))
     if issubclass(cls, msgspec.Struct) and post_init_of(cls):
         checks.append(check_struct)
     if dataclasses.is_dataclass(cls):
@@ -201,8 +234,9 @@ def checks_of(cls: Any) -> tuple[Callable[[Any], None], ...]:
 def _warn_shared(cls: Any) -> None:
     """Report an empty container that lacks the annotation of a field, as in `guests = []`."""
     for name, shared in vars(cls).items():
-        if type(shared) in (list, dict, set) and not shared and name[0] != "_":
-            notices.warn_undeclared(cls, {name} - {*cls.__dataclass_fields__})
+        is_empty = type(shared) in (list, dict, set) and not shared
+        if is_empty and name[0] != "_" and name not in cls.__dataclass_fields__:
+            notices.warn_undeclared(cls, name)
 
 
 def check_struct(value: Any) -> None:
@@ -241,13 +275,6 @@ def _check_constants(names: tuple[str, ...], value: Any) -> None:
         if getattr(value, name) not in (getattr(type(value), name),):
             advice = "annotate it in a class with @dataclass"
             raise TypeError(f"{type(value).__name__}.{name} would not be stored: {advice}")
-
-
-def takes_attributes(cls: Any) -> bool:
-    """Whether a record's instances can get attributes that no hook derives at each load."""
-    derives = post_init_of(cls) and not takes_init_vars(cls)
-    is_plain = models.is_model(cls) or (dataclasses.is_dataclass(cls) and not derives)
-    return is_plain and cls.__dictoffset__ != 0
 
 
 def own_attributes(value: Any) -> set[str]:
@@ -300,26 +327,6 @@ def init_vars_in(cls: Any, data: dict[str, Any]) -> Iterator[Any]:
             yield default
 
 
-def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
-    """A function that makes an instance with exactly the given fields, as `copy` would."""
-    names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
-    if models.is_model(cls):
-        return ModelMaker(cls, names).make
-    if issubclass(cls, Enum):
-        return partial(_member_with, cls)
-    if issubclass(cls, dict):
-        return None
-    if issubclass(cls, msgspec.Struct) and hook:
-        return partial(hooks.rebuild_struct, cls)
-    if issubclass(cls, tuple):  # a subclass may have a `__new__` that changes its arguments
-        return lambda fields: tuple.__new__(cls, fields.values())
-    if issubclass(cls, msgspec.Struct):
-        return lambda fields: cls(**fields)
-    if hook and not takes_init_vars(cls):
-        return partial(hooks.rebuild_derived, cls, hook)
-    return partial(new_object_with if has_fields_in_dict(cls) else new_object, cls)
-
-
 def has_fields_in_dict(cls: Any) -> bool:
     """Whether a dataclass's fields are simply the entries of an instance's `__dict__`."""
     if not dataclasses.is_dataclass(cls) or not isinstance(cls, type) or not cls.__dictoffset__:
@@ -333,57 +340,3 @@ def has_fields_in_dict(cls: Any) -> bool:
             return False
     declared = [inspect.getattr_static(cls, field.name, None) for field in slots_of(cls)]
     return not any(map(inspect.isdatadescriptor, declared))
-
-
-def _member_with(cls: type[Enum], fields: dict[str, Any]) -> Enum:
-    """The member with these fields, in an enum that is also a dataclass or a named tuple."""
-    for member in cls:
-        if fields_in(member) == fields:
-            return member
-    raise msgspec.ValidationError(f"{cls.__name__} has no member with {fields!r:.100}")
-
-
-def underlying(hint: Any) -> Any:
-    """The type that a type variable, a NewType, an alias or a qualifier stands for."""
-    origin, args = get_origin(hint) or hint, get_args(hint)
-    if isinstance(hint, TypeVar):
-        return underlying(hint.__bound__ or Any)
-    if hasattr(hint, "__supertype__"):  # a NewType
-        return underlying(hint.__supertype__)
-    if type(origin).__name__ == "TypeAliasType":
-        if origin.__name__ == "JsonValue":  # pydantic's, which contains itself
-            return Any
-        return underlying(origin.__value__[args] if args else origin.__value__)
-    if args and getattr(origin, "_name", "") in ("Final", "Required", "NotRequired", "ReadOnly"):
-        return underlying(args[0])
-    return real_class(hint)
-
-
-def bind(hint: Any, owner: Any, name: str) -> Any:
-    """The type of attribute `name` in `owner`, with the type variables that `owner` fills in.
-
-    With `class Prices(Store[Decimal])`, the `dict[str, T]` of Store becomes `dict[str, Decimal]`.
-    """
-    scopes = dict(_scopes(owner))
-    for cls in (get_origin(owner) or owner).__mro__:
-        if name in vars(cls).keys() | getattr(cls, "__annotations__", {}).keys():
-            hint = _substitute(hint, scopes.get(cls, {}))
-    return hint
-
-
-def _scopes(owner: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
-    cls = get_origin(owner) or owner
-    scope = dict(zip(getattr(cls, "__parameters__", ()), get_args(owner), strict=False))
-    yield cls, scope
-    for base in vars(cls).get("__orig_bases__", getattr(cls, "__bases__", ())):
-        if getattr(base, "__module__", "") != "typing":
-            yield from _scopes(_substitute(base, scope))
-
-
-def _substitute(hint: Any, scope: dict[Any, Any]) -> Any:
-    if isinstance(hint, TypeVar):
-        return scope.get(hint, hint)
-    variables = getattr(hint, "__parameters__", ()) if scope and get_origin(hint) else ()
-    return (
-        hint[tuple(scope.get(variable, variable) for variable in variables)] if variables else hint
-    )

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import PurePath
+
 from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, ItemsCodec, RecordCodec, Scalar
-from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.foreign import Custom, Foreign
 from pyraft_fast.machines._values.foreign_records import names_by_alias
+from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.model_codecs import PydanticCodec
+from pyraft_fast.machines._values.rare_codecs import Backlink
+from pyraft_fast.machines._values.records import has_hook
+from pyraft_fast.machines._values.revised import Revised
 
 BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
+FIXED_TEXTS = (str, int, PurePath, IPv4Address, IPv4Network)
 SPELLED = {kinds.DateTimeType, kinds.DecimalType, kinds.FloatType}
 
 
@@ -27,6 +35,12 @@ class Traits:
         self.has_fallbacks = any(cls._missing_.__module__ != "enum" for cls in self.enums)
         self.classes = tuple(record.cls for record in records)
         foreign = [part for part in parts if isinstance(part, Foreign)]
+        custom = [part for part in parts if isinstance(part, Custom)]
+        revised = [part for part in parts if isinstance(part, Revised)]
+        self.has_two_forms = bool(revised)
+        self.has_iterables = any(part.is_iterable for part in revised)
+        self.has_hooks = any(map(has_hook, self.classes))
+        self.has_open_models = any(record.takes_any_field for record in records)
         foreign_classes = {cls for part in foreign for cls in part.classes}
         self.all_classes = {*self.classes, *foreign_classes}
         self.has_records = bool(self.all_classes)
@@ -40,21 +54,26 @@ class Traits:
             for cls in self.classes
         )
         # Changes inside such a value show only when it is encoded.
-        self.is_opaque = any(part.is_mutable for part in foreign)
+        self.is_opaque = any(part.is_mutable for part in custom)
         self.is_foreign = any(part.is_foreign or _has_own_tags(part) for part in parts)
         self.has_validators = has_validators or any(isinstance(r, PydanticCodec) for r in records)
         self.has_defaults = any(field.has_default for field in fields)
+        self.has_defaults |= any(part.records for part in revised)  # the former form counts as one
         self.stated = {field.stored_name: field.own_name for field in fields if field.own_name}
         self.dropped: set[str] = set()  # paths of removed fields to delete, such as ".lines[].note"
         self.has_generated = any(field.is_generated for field in fields)
         self.has_zones = kinds.DateTimeType in self.kinds
         # Equal keys may be written differently.
         self.has_spellings = bool(self.kinds & SPELLED) or not all(f.is_compared for f in fields)
+        self.has_changing_text = any(map(_has_changing_text, foreign))
         self.is_recursive = kinds.AnyType in self.kinds or any(r.is_recursive for r in records)
+        self.is_recursive |= any(isinstance(part, Backlink) for part in parts)
         self.has_sets = any(isinstance(p, ItemsCodec) and p.cls in (set, frozenset) for p in parts)
         self.hides_bools = any(scalar.hides_bools for scalar in scalars)
+        self.hides_bools |= self.has_open_models or any(map(_may_hide_bools, custom))
         self.packs_answers = bool(records) and not self.hides_bools  # see `ValueType.pack_reply`
         self.may_show_bools = bool(self.kinds & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
+        self.may_show_bools |= self.hides_bools
         self.may_show_bools |= any(record.shows_itself or record.has_extras for record in records)
         # A stored value can be shown without its type.
         self.is_shown_as_stored = not (
@@ -80,9 +99,21 @@ def _is_secret(codec: Codec) -> bool:
     return isinstance(codec, Foreign) and hasattr(codec.cls, "get_secret_value")
 
 
+def _may_hide_bools(codec: Custom) -> bool:
+    """Whether its data may have a True that no type of ours would make of a 1."""
+    if isinstance(codec, Members):
+        return any(isinstance(data, bool | list | dict) for data in codec.values)
+    return isinstance(codec, Foreign) and codec.is_mutable
+
+
+def _has_changing_text(codec: Foreign) -> bool:
+    """Whether another Python or library may write the same value differently, as for IPv6."""
+    return not (isinstance(codec.cls, type) and issubclass(codec.cls, FIXED_TEXTS))
+
+
 def _takes_text(codec: Codec) -> bool:
     """Whether a string may be a value of this type, and not just the JSON for one."""
-    if isinstance(codec, Foreign):
+    if isinstance(codec, Custom):
         return True
     if isinstance(codec, Scalar):
         return codec.allows(kinds.StrType, kinds.LiteralType, kinds.EnumType, kinds.AnyType)

@@ -1,19 +1,26 @@
-"""Builds the codec of an annotation."""
+"""Builds the graph of codecs for an annotation.
+
+    annotation --hints--> codecs --places--> the stored schema, paths and release checks
+
+Each class gets one codec, so a class that contains itself makes a cycle. An alias that contains
+itself gets a `Backlink`. pydantic is asked only for what has no parts that we know, such as a URL,
+or for a class that nothing but the program's own serializer can write.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import operator
-import types
 import typing
-from collections import Counter, abc, defaultdict, deque
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
+from enum import EnumMeta
 from functools import partial, reduce
 from typing import Annotated, Any, Final, get_args, get_origin
 
 import msgspec
 
-from pyraft_fast.machines._values import constraints, models, notices, records, stored
+from pyraft_fast.machines._values import constraints, hooks, models, notices, records, stored
 from pyraft_fast.machines._values.codecs import (
     TAG,
     Anything,
@@ -27,10 +34,30 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.constraints import Check
-from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.foreign import Custom, Foreign, foreign_or_none
+from pyraft_fast.machines._values.hints import (
+    UNIONS,
+    Resolved,
+    Scope,
+    is_same_type,
+    resolve,
+    scope_of,
+    without_metadata,
+)
+from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.model_codecs import Model, ModelChoice, PydanticCodec
-from pyraft_fast.machines._values.rare_codecs import Counts, DefaultMap, Deque, Tagged
-from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS, underlying
+from pyraft_fast.machines._values.rare_codecs import (
+    FORMER_UNION,
+    UNION,
+    Backlink,
+    Counts,
+    DefaultMap,
+    Deque,
+    Tagged,
+    respelled,
+)
+from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
+from pyraft_fast.machines._values.revised import ITERABLES, Object, Revised
 
 REGEX_ENGINE: Final = "rust-regex"  # pydantic's default
 
@@ -40,9 +67,15 @@ class TreeBuilder:
     ValueError for a declaration that makes no sense, which pydantic must not take over.
 
     Without `has_checks` it ignores constraints. With `is_argument`, they include validators.
+    `_legacy` overrides the public methods to build the codecs of release 0.8.
     """
 
-    def __init__(self, has_checks: bool, is_argument: bool, place: notices.Place) -> None:
+    model_codec = Model
+
+    def __init__(
+        self, has_checks: bool, is_argument: bool, place: notices.Place, scope: Scope
+    ) -> None:
+        self._scope = scope
         self._place = place  # of the type that is being built
         self._has_checks, self._is_argument = has_checks, is_argument
         self._records: dict[Any, Codec] = {}
@@ -50,19 +83,53 @@ class TreeBuilder:
         self._enclosing: Any = None  # the annotation of the innermost one, which `Self` stands for
         self._self_users: set[Codec] = set()  # the records that have a `Self`
         self.has_limits = self.has_validators = False  # anywhere in the tree
+        self.is_revised = False  # release 0.8 may have other codecs for it
+        # The annotations around the current one, up to the nearest record, with the links to each.
+        self._open: list[tuple[Resolved, list[Backlink]]] = []
 
     def build(self, hint: Any) -> Codec:
         """The codec of an annotation."""
-        hint = underlying(hint)
+        resolved = self.resolve(hint)
+        if link := self.link_to(resolved):
+            return link
+        links: list[Backlink] = []
+        outer, self._scope = self._scope, resolved.scope
+        self._open.append((resolved, links))
+        try:
+            codec = self._build(resolved.hint)
+        finally:
+            self._open.pop()
+            self._scope = outer
+        for link in links:
+            link.target = codec
+        return codec
+
+    def resolve(self, hint: Any) -> Resolved:
+        """The type that an annotation stands for here."""
+        resolved = resolve(hint, self._scope)
+        self.is_revised |= resolved.was_text or resolved.was_generic_alias
+        return resolved
+
+    def link_to(self, resolved: Resolved) -> Backlink | None:
+        """A link to the same type further out, if there is one."""
+        for distance, (outer, links) in enumerate(reversed(self._open), 1):
+            if is_same_type(outer, resolved):
+                self.is_revised = True
+                link = Backlink(distance)
+                links.append(link)
+                return link
+        return None
+
+    def _build(self, hint: Any) -> Codec:
         origin, args = get_origin(hint) or hint, get_args(hint)
         if origin is Annotated:
             return self._annotated(args[0], args[1:], args[1:])
-        if origin in (typing.Union, types.UnionType):
+        if origin in UNIONS:
             return self._union([arg for arg in args if arg is not msgspec.UnsetType])
         if origin is tuple and args and args[-1] is not Ellipsis:
             return TupleCodec([*map(self.build, args)])
         if origin in COLLECTIONS or origin is Counter:
-            return _collection(origin, self.build(args[0] if args else Any), self._place)
+            return _collection(origin, self.build(args[0] if args else Any))
         if origin in MAPPINGS:
             mapping = DefaultMap if origin is defaultdict else MapCodec
             return mapping(*map(self.build, args or (Any, Any)))
@@ -72,11 +139,49 @@ class TreeBuilder:
             return self._record(hint, origin)
         if models.is_custom(origin):
             return self._custom(hint, models.standard_type(origin))
-        if hint is Any:  # our own records, such as `Timer`, mean it to hold plain data
-            modules = [cls.__module__ for cls in self._owners]
-            is_ours = any(name.startswith("pyraft_fast.") for name in modules)
-            return Anything(self._place, warns=not is_ours)
-        return self._or_foreign(hint, partial(Scalar, hint, self._place))
+        if hint is Any:
+            return Anything()
+        return self.build_other(hint)
+
+    def build_other(self, hint: Any) -> Codec:
+        """The codec of a leaf, or of a type that release 0.8 took for one."""
+        origin = get_origin(hint) or hint
+        if origin in (*ITERABLES, OrderedDict, object):
+            return self._or_foreign(hint, partial(self._container, hint, origin))
+        return self._or_foreign(hint, partial(self._leaf, hint, origin))
+
+    def _leaf(self, hint: Any, origin: Any) -> Codec:
+        try:
+            return Scalar(hint)
+        except TypeError:
+            if origin is not typing.Literal and not isinstance(hint, EnumMeta):
+                raise
+        self.is_revised = True
+        return Members(hint, self._place)
+
+    def _container(self, hint: Any, origin: Any) -> Codec:
+        args = get_args(hint) or (Any, Any)
+        known = dict(self._records)
+        own: Codec
+        try:
+            if origin is OrderedDict:
+                own = MapCodec(*map(self.build, args))
+            else:
+                own = Anything() if origin is object else ItemsCodec(list, self.build(args[0]))
+        except (TypeError, NameError, ValueError) as error:  # pydantic may take what we refuse
+            self._records = known  # without those that are half built
+            raise TypeError(str(error)) from None
+        return self.revised(hint, own, foreign_or_none(hint, self._place))
+
+    def revised(self, hint: Any, own: Codec, former: Foreign | None) -> Codec:
+        """The codec of a type whose data may also have pydantic's form."""
+        self.is_revised = True
+        return (Object if hint is object else Revised)(hint, self._place, own, former)
+
+    def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
+        """The function that makes a record from its fields."""
+        self.is_revised |= records.has_hook(cls)
+        return hooks.rebuilder(cls)
 
     def _or_foreign(self, hint: Any, make: Callable[[], Codec]) -> Codec:
         """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""
@@ -87,10 +192,10 @@ class TreeBuilder:
                 return Foreign(hint, self._place)
             raise
         # Release 0.6 does not know `Self`. If it left a type to pydantic for that reason,
-        # the stored data and the catalog have pydantic's form.
-        if self._self_users and not self._self_users.isdisjoint(codec.bare.walk(set())):
+        # the stored data may have pydantic's form.
+        if self._self_users and not self._self_users.isdisjoint(_parts_outside_leaves(codec.bare)):
             with contextlib.suppress(TypeError):
-                return Foreign(hint, self._place)
+                return self.revised(hint, codec, Foreign(hint, self._place))
         return codec
 
     def _own_record(self) -> Codec:
@@ -143,7 +248,7 @@ class TreeBuilder:
     def _custom(self, hint: Any, standard: Any) -> Codec:
         if standard is None:
             return Foreign(hint, self._place)
-        codec = Scalar(standard, self._place)
+        codec = Scalar(standard)
         codec.is_foreign = True
         if not (self._is_argument and self._has_checks):
             return codec
@@ -173,8 +278,14 @@ class TreeBuilder:
 
     def _new_record(self, hint: Any, cls: Any) -> Codec:
         is_model, config = models.is_model(cls), getattr(cls, "__struct_config__", None)
-        kind = Model if is_model else PydanticCodec if models.is_validated(cls) else RecordCodec
-        codec = self._records[hint, self._has_checks] = kind(cls, records.rebuilder(cls))
+        kind = (
+            self.model_codec
+            if is_model
+            else PydanticCodec
+            if models.is_validated(cls)
+            else RecordCodec
+        )
+        codec = self._records[hint, self._has_checks] = kind(cls, self.rebuilder(cls))
         codec.is_array = issubclass(cls, tuple) or bool(config and config.array_like)
         codec.tag = {config.tag_field: config.tag} if config and config.tag is not None else {}
         codec.is_mutable, codec.is_foreign = not records.is_frozen(cls), is_model
@@ -183,9 +294,9 @@ class TreeBuilder:
         hints, infos, fields = records.hints_of(hint), models.fields_of(cls), []
         for field in records.slots_of(cls):
             name, info = field.name, infos.get(field.name)
-            with self._at(notices.place_of(cls, name)):
+            with self._in_field(cls, name):
                 if info is None:
-                    own, how = stored.split(records.underlying(hints[name]))
+                    own, how = stored.split(self.resolve(hints[name]).hint)
                     inner = self.build(own if how else hints[name])
                 else:  # pydantic keeps a field's `Annotated` apart, and does not check a default
                     metadata, how = stored.among(info.metadata)
@@ -199,51 +310,81 @@ class TreeBuilder:
         return codec
 
     @contextlib.contextmanager
-    def _at(self, place: notices.Place) -> Iterator[None]:
-        """Let the codecs that are built meanwhile name this place in their warnings."""
-        outer, self._place = self._place, place
+    def _in_field(self, cls: type, name: str) -> Iterator[None]:
+        """Build the type of a record's field meanwhile."""
+        outer = self._place, self._scope, self._open
+        self._place = notices.place_of(cls, name)
+        self._scope = *scope_of(cls, name), *self._scope
+        self._open = []
         try:
             yield
         finally:
-            self._place = outer
+            self._place, self._scope, self._open = outer
 
     def _union(self, given: list[Any]) -> Codec:
         hints, hows = zip(*map(stored.split, given), strict=True)
         members = [*map(self.build, hints)]
         names = {member.bare: how.name for member, how in zip(members, hows, strict=True) if how}
         try:
-            union = _merged([member.bare for member in members], names, self._place)
+            self._check_mergeable([*hints], members)
+            union = _merged([member.bare for member in members], names)
             tags = getattr(union, "tags", {})
             if any(tags.get(member) != {TAG: name} for member, name in names.items()):
                 raise stored.misplaced()
         except TypeError:
-            union = _tagged([*hints], members, names)
+            union = self._tagged([*hints], members, names)
         check = constraints.union_check([*hints], [_checks(member, False) for member in members])
         legacy = constraints.union_check([*hints], [_checks(member, True) for member in members])
         return self._checked(union, check, legacy)
 
+    def _check_mergeable(self, hints: list[Any], members: list[Codec]) -> None:
+        """Raise TypeError if a union needs tags, whatever its alternatives look like."""
+        if any(isinstance(member.bare, Backlink) for member in members):
+            raise TypeError("an alternative is not built yet")
+        others = [without_metadata(hint) for hint in hints if hint is not type(None)]
+        if (
+            len(others) > 1
+            and Any not in others
+            and any(self.resolve(hint).was_text for hint in others)
+        ):
+            raise TypeError("release 0.8 has stored the other alternatives with tags")
 
-def _collection(origin: Any, item: Codec, place: notices.Place) -> Codec:
+    def _tagged(self, hints: list[Any], members: list[Codec], names: dict[Codec, Any]) -> Codec:
+        """The codec of a union whose alternatives look alike."""
+        alternatives: dict[str, Codec] = {}
+        for hint, member in zip(hints, members, strict=True):
+            if hint is type(None):
+                continue
+            bare = without_metadata(hint)
+            name = names.get(member.bare) or getattr(get_origin(bare) or bare, "__name__", "type")
+            while name in alternatives:  # as in `list[UUID] | list[str]`; see `schema.labels`
+                name += "+"
+            alternatives[name] = member.bare
+        tags = self.stored_tags([*alternatives])
+        return Tagged(
+            dict(zip(tags, alternatives.values(), strict=True)),
+            type(None) in hints,
+            dict(zip(tags, alternatives, strict=True)),
+        )
+
+    def stored_tags(self, names: list[str]) -> list[str]:
+        """The tags of a union's alternatives, given the names that this Python has for them."""
+        if FORMER_UNION not in names or UNION in names:
+            return names
+        self.is_revised = True
+        return [*map(respelled, names)]
+
+
+def _parts_outside_leaves(codec: Codec) -> Iterator[Codec]:
+    return codec.walk({part for part in codec.walk(set()) if isinstance(part, Custom)})
+
+
+def _collection(origin: Any, item: Codec) -> Codec:
     if origin is deque:
         return Deque(item)
     if origin is Counter:
         return Counts(item)
-    is_abstract = origin in (abc.Sequence, abc.MutableSequence, abc.Collection)
-    return ItemsCodec(COLLECTIONS[origin], item, place if is_abstract else None)
-
-
-def _tagged(hints: list[Any], members: list[Codec], names: dict[Codec, Any]) -> Codec:
-    """The codec of a union whose alternatives look alike."""
-    alternatives: dict[str, Codec] = {}
-    for hint, member in zip(hints, members, strict=True):
-        if hint is type(None):
-            continue
-        bare = get_args(hint)[0] if get_origin(hint) is Annotated else hint
-        name = names.get(member.bare) or getattr(get_origin(bare) or bare, "__name__", "type")
-        while name in alternatives:  # as in `list[UUID] | list[str]`
-            name += "+"
-        alternatives[name] = member.bare
-    return Tagged(alternatives, type(None) in hints)
+    return ItemsCodec(COLLECTIONS[origin], item)
 
 
 def _checks(codec: Codec, is_legacy: bool) -> list[Check]:
@@ -256,7 +397,7 @@ def _unchecked(value: Any) -> Any:
     return value
 
 
-def _merged(given: list[Codec], names: dict[Codec, Any], place: notices.Place) -> Codec:
+def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     """One codec for the alternatives of a union. Raises TypeError if they look alike."""
     flat: list[Any] = [member for codec in given for member in getattr(codec, "members", [codec])]
     scalars = [member for member in flat if isinstance(member, Scalar)]
@@ -264,14 +405,14 @@ def _merged(given: list[Codec], names: dict[Codec, Any], place: notices.Place) -
     hints = [scalar.hint for scalar in scalars]
     if Any in hints:
         return scalars[hints.index(Any)]
-    foreign = [member for member in flat if isinstance(member, Foreign)]
+    foreign = [member for member in flat if isinstance(member, Custom)]
     if foreign:
         others = len([hint for hint in hints if hint is not type(None)]) - 1
         if others or (members and not foreign[0].is_text):
             raise TypeError("pydantic's data cannot be told from the other alternatives")
-        members.append(Foreign(foreign[0].cls, place, len(hints) > 1 or foreign[0].is_optional))
+        members.append(foreign[0].or_none() if len(hints) > 1 else foreign[0])
     elif hints:
-        members.append(Scalar(reduce(operator.or_, hints), place))
+        members.append(Scalar(reduce(operator.or_, hints)))
         members[-1].is_foreign = any(scalar.is_foreign for scalar in scalars)
     if len(members) == 1:
         return members[0]

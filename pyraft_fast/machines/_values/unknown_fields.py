@@ -25,6 +25,7 @@ from msgspec import ValidationError
 
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.differences import Change, Comparison
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_STORE_LIMITED, STORE_LIMITED
 from pyraft_fast.machines._values.value_type import ValueType
@@ -143,7 +144,7 @@ class UnknownFields:
 
     def lowered(self, codec: RecordCodec, record: Any, data: dict[Any, Any]) -> None:
         """Add a record's unknown fields to the data of its known ones."""
-        if codec.cls not in self._names:
+        if codec.cls not in self._names and self._class_of(codec) not in self._names:
             return
         original = self._originals.get(id(record))
         if original is None:
@@ -159,7 +160,7 @@ class UnknownFields:
         if unknown is None:
             unknown, source = self._of_equal(codec, record), FROM_EQUAL
         title, key = self._place or ("", "")
-        for name in self._names[codec.cls]:
+        for name in self._names.get(codec.cls) or self._names[dict]:
             outcome = source if name in unknown else LOST
             self._notices.setdefault(Notice(title, codec.cls.__name__, name, outcome), key)
         return unknown
@@ -179,7 +180,7 @@ class UnknownFields:
     def _of_equal(self, codec: RecordCodec, record: Any) -> Fields:
         if self._unlisted:
             self._list_originals()
-        return self._by_contents.get(_contents(codec, record)) or {}
+        return self._by_contents.get(self._contents(codec, record)) or {}
 
     def _list_originals(self) -> None:
         """List each as it was fetched and as it is now, since either may have been copied."""
@@ -192,10 +193,18 @@ class UnknownFields:
         self._unlisted, self._unlisted_items = [], []
 
     def _list(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
-        contents = _contents(codec, record)
+        contents = self._contents(codec, record)
         rival = self._by_contents.setdefault(contents, unknown)
         if encode(rival) != encode(unknown):  # as bytes, since NaN equals nothing
             self._by_contents[contents] = None
+
+    def _contents(self, codec: RecordCodec, record: Any) -> tuple[type, bytes]:
+        """The same for records whose class and known fields are equal."""
+        return self._class_of(codec), encode(codec.lower(record, ENCODE))
+
+    def _class_of(self, codec: RecordCodec) -> type:
+        """pydantic's JSON does not tell which TypedDict it has, so then they all count as one."""
+        return dict if dict in self._names and issubclass(codec.cls, dict) else codec.cls
 
     def report(self, command: str) -> None:
         """Log the new records of a write that has succeeded: the 1st, 2nd, 4th ... of each kind."""
@@ -220,21 +229,21 @@ class UnknownFields:
 def rewritten(form: ValueType, stored: bytes) -> bytes:
     """A stored value decoded and encoded again, with its defaults and its unknown fields."""
     purpose = ENCODE.noting(UnknownFields())
-    data = form.root.lower(form.fetch(stored, purpose), purpose)
-    return encode(data)
-
-
-def _contents(codec: RecordCodec, record: Any) -> tuple[type, bytes]:
-    """The same for records whose class and known fields are equal."""
-    return codec.cls, encode(codec.lower(record, ENCODE))
+    value = form.fetch(stored, purpose)
+    again = encode(form.root.lower(value, purpose))
+    if form.traits.has_two_forms:  # a validator may have read something that its type cannot hold
+        changes = {one.change for one in Comparison(value, form.fetch(again)).differences}
+        if changes & {Change.KEY, Change.VALUE}:
+            return stored
+    return again
 
 
 def without_dropped(form: ValueType, stored: bytes) -> bytes:
-    """Delete the unknown fields that the machine names in `drops`."""
+    """Delete the removed fields that the machine names in `drops`."""
     if not form.traits.dropped:
         return stored
     data = decode(stored)
     for record in [*records_in(form.codec, data, form.fetch(stored))]:
-        for name in record.unknown_at(form.traits.dropped):
+        for name in record.undeclared_at(form.traits.dropped):
             del record.data[name]
     return encode(data)

@@ -9,15 +9,17 @@ cdef object decode, encode, PackedArgument, Unshared
 
 
 cdef class ValueType:
-    cdef public object kind, codec, traits
+    cdef public object kind, codec, traits, readback
     cdef public Codec root
-    cdef public ValueType declared
+    cdef public ValueType declared, former
     cdef public str title
-    cdef public tuple classes
+    cdef public tuple classes, declaration
+    cdef public Py_ssize_t unchecked
     cdef public bint is_simple, is_fixed, has_limits, has_generated, has_enums, escapes_null
-    cdef public bint has_fallbacks, has_records
-    cdef bint _has_zones
+    cdef public bint has_fallbacks, has_records, has_iterables, has_open_models
+    cdef bint _has_zones, _has_two_forms
 
+    cdef bint _is_sampled(self) except -1
     @cython.locals(text=str)
     cpdef read(self, word, bint is_typed=*)
     cpdef parse(self, word, Purpose purpose)
@@ -34,6 +36,7 @@ cdef class ValueType:
     cdef _simple(self, value, Purpose purpose)
     cdef _bounded(self, bytes stored)
     cpdef encoded(self, value, before, Purpose strictly, Purpose leniently)
+    cdef _with_parts(self, value, before, Purpose strictly, Purpose leniently)
     cpdef fetch(self, stored, Purpose purpose=*)
     cdef bytes _to_bytes(self, value, Purpose purpose)
     cdef _from_bytes(self, bytes encoded, Purpose purpose)

@@ -9,7 +9,6 @@ for a value that has parts. Each conversion is one pass of the type's codec.
 from __future__ import annotations
 
 from contextlib import suppress
-from decimal import Decimal
 from enum import Enum
 from typing import Any, Final
 
@@ -23,6 +22,8 @@ from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._values import leaves, notices, plain, tree
 from pyraft_fast.machines._values.codecs import escape_null, mistakes_none, unescape_null
+from pyraft_fast.machines._values.hints import Scope
+from pyraft_fast.machines._values.iterators import drained
 from pyraft_fast.machines._values.messages import explained, title_of
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import (
@@ -43,6 +44,8 @@ from pyraft_fast.machines._values.purpose import (
     TEXT,
     Purpose,
 )
+from pyraft_fast.machines._values.readback import ReadBack, Way
+from pyraft_fast.machines._values.revised import EXACT
 from pyraft_fast.machines._values.traits import Traits
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import Encoded, PackedArgument, unpack_plain
@@ -66,6 +69,7 @@ class ValueType:
     `where` names the place in the program that uses it, for errors and warnings.
     `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
     `annotated` is `kind` with its constraints, for the state or, `is_argument`, a parameter.
+    `scope` is where quoted names in it are looked up.
     """
 
     def __init__(
@@ -75,14 +79,24 @@ class ValueType:
         declared: Any = None,
         annotated: Any = None,
         is_argument: bool = False,
+        scope: Scope = (),
+        new_builder: Any = tree.TreeBuilder,
     ) -> None:
-        builder = tree.TreeBuilder(annotated is not None, is_argument, notices.Place(where))
+        place = notices.Place(where)
+        builder = new_builder(annotated is not None, is_argument, place, scope)
         try:
             self.root = builder.build(kind if annotated is None else annotated)
         except (TypeError, NameError, ValueError) as error:
             raise ConfigError(f"{where}: {error}") from None
+        except RecursionError:
+            raise ConfigError(f"{where}: its type is nested too deeply, or without end") from None
+        # If release 0.8 has other codecs, `_legacy` builds them from this, and keeps them here.
+        self.declaration = kind, where, declared, annotated, is_argument, scope
+        self.former: ValueType | None = None if builder.is_revised else self
         self.codec, self.kind, self.title = self.root.bare, kind, title_of(kind)
-        self.declared = self if declared in (None, kind) else ValueType(declared, where)
+        self.declared = self
+        if declared not in (None, kind):
+            self.declared = ValueType(declared, where, scope=scope, new_builder=new_builder)
         traits = self.traits = Traits(self.codec, builder.has_validators)
         _check_missing(where, traits)
         self.classes = traits.classes
@@ -91,8 +105,28 @@ class ValueType:
         self.is_simple: bool = self.declared.kind in SIMPLE
         self.is_fixed: bool = self.is_frozen and not traits.may_be_forced  # no write can change it
         self._has_zones = traits.has_zones
+        self._has_two_forms = traits.has_two_forms
         self.escapes_null = mistakes_none(self.codec)
         self.has_enums, self.has_fallbacks = bool(traits.enums), traits.has_fallbacks
+        self.has_iterables = traits.has_iterables
+        self.has_open_models = traits.has_open_models
+        self.readback = ReadBack(place, traits.has_iterables)
+        self.unchecked = 0  # values that may still pass before the next one is read back
+
+    def _is_sampled(self) -> bool:
+        """Whether to read the next value back."""
+        if self.unchecked > 0:
+            self.unchecked -= 1
+            return False
+        self.unchecked = self.readback.next_gap()
+        return True
+
+    def _read_back(self, way: Way, value: Any, encoded: Any, before: Any = None) -> None:
+        read = {Way.STATE: "fetch", Way.ARGUMENT: "_arrived", Way.ANSWER: "take"}[way]
+        self.readback.check(way, value, getattr(self, read), encoded, before)  # `fetch` is cpdef
+
+    def _arrived(self, data: Any) -> Any:
+        return self.root.lift(decode(encode(data)), CALL)
 
     @property
     def is_frozen(self) -> bool:
@@ -179,7 +213,12 @@ class ValueType:
         """
         if value is None or (self.is_simple and type(value) is self.kind):
             return value
-        return plain.plain(self.root.lower(value, CALL if has_zones else CALL_WITH_OFFSETS))
+        if self.has_iterables:
+            value = drained(value)
+        data = plain.plain(self.root.lower(value, CALL if has_zones else CALL_WITH_OFFSETS))
+        if has_zones and self._is_sampled():
+            self._read_back(Way.ARGUMENT, value, data)
+        return data
 
     # Answers
 
@@ -194,10 +233,14 @@ class ValueType:
             return int(value) if kind is bool else value
         if value is None or ((kind is str or kind is int) and self.root.fits(value)):
             return value
+        if self.has_iterables:
+            value = drained(value)
         data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
         if self.traits.may_show_bools:
             is_exact = is_typed and has_booleans and self.traits.hides_bools
             data = plain.replace_leaves(data, bool, Boolean if is_exact else int)
+        if is_typed and self._is_sampled():
+            self._read_back(Way.ANSWER, value, data)
         return as_data(data) if type(data) is dict else data
 
     def pack_reply(self, value: Any) -> PackedAnswer | None:
@@ -209,7 +252,10 @@ class ValueType:
             self.root.write(value, out, RETURN)
         except (TypeError, ValueError, OverflowError):  # such as a number past 64 bits
             return None
-        return PackedAnswer(out.finish())
+        packed = PackedAnswer(out.finish())
+        if self._is_sampled():
+            self._read_back(Way.ANSWER, value, packed)
+        return packed
 
     def encode_reply(self, value: Any) -> Encoded | None:
         """An answer as it would be stored, which is quicker to send and to read than plain data.
@@ -219,9 +265,12 @@ class ValueType:
         if not (self.classes and self.root.fits(value)):
             return None
         try:
-            return Encoded(self._to_bytes(value, ENCODE))
+            encoded = Encoded(self._to_bytes(value, ENCODE))
         except (TypeError, ValueError, OverflowError):  # such as a number past 64 bits
             return None
+        if self._is_sampled():
+            self._read_back(Way.ANSWER, value, encoded)
+        return encoded
 
     def shown(self, value: Any) -> Any:
         """A value as plain data for people and for Redis clients."""
@@ -230,11 +279,16 @@ class ValueType:
 
     def copy(self, value: Any) -> Any:
         """An answer for a caller in this process. It shares only leaves, which cannot change."""
+        if self.has_iterables:
+            value = drained(value)
         data = self.root.lower(value, HAND_OVER)
         try:
-            return Unshared(self.root.lift(data, RETURN))
+            answer = Unshared(self.root.lift(data, RETURN))
         except msgspec.ValidationError:
             return data  # `take` tells the caller
+        if self._is_sampled():
+            self._read_back(Way.ANSWER, value, answer)
+        return answer
 
     def take(self, answer: Any) -> Any:
         """Convert an answer back to this type, however it has come."""
@@ -282,6 +336,8 @@ class ValueType:
 
     def canonical(self, key: Any) -> str:
         """A name that all equal keys share, such as Decimal("10.5") and Decimal("10.50")."""
+        if self.traits.has_changing_text:
+            return self.name(key)
         if type(key) is int and self.kind is not int:
             key = msgspec.convert(key, self.kind)
         data = self.root.lower(key, KEY)
@@ -318,9 +374,9 @@ class ValueType:
                 value = leaves.standard(value)
                 if isinstance(value, Enum) and isinstance(value, self.kind):  # as of (str, Enum)
                     value = leaves.STANDARD_COPIES[self.kind](value)
-            if self.kind is float and type(value) is not bool and isinstance(value, (int, Decimal)):
-                notices.warn_if_rounded(self.codec.place, value)
-            value = msgspec.convert(value, self.kind)
+            given, value = value, msgspec.convert(value, self.kind)
+            if self._is_sampled():
+                self._read_back(Way.STATE, given, value)
         if not storable(value):
             raise TypeError("neither a number past 64 bits nor half a character can be stored")
         if self.has_limits:
@@ -331,6 +387,15 @@ class ValueType:
         """Like `keep`, for any purpose. `leniently` finds out if a refused value has changed."""
         if self.is_simple:
             return self._simple(value, strictly)
+        if self.has_iterables:
+            value = drained(value)
+        stored = self._with_parts(value, before, strictly, leniently)
+        if self._is_sampled():
+            self._read_back(Way.STATE, value, stored, before)
+        return stored
+
+    def _with_parts(self, value: Any, before: Any, strictly: Purpose, leniently: Purpose) -> Any:
+        """Encode a value that is stored as msgpack."""
         try:
             stored = self._to_bytes(value, strictly)
         except msgspec.ValidationError:
@@ -341,9 +406,23 @@ class ValueType:
             if self._only_lacks_offsets(before, value):
                 return before
             raise
-        if self._has_zones and type(before) is bytes and len(stored) > len(before):
-            return before if self._only_lacks_offsets(before, value) else self._bounded(stored)
-        return stored if stored == before else self._bounded(stored)
+        may_have_offsets = self._has_zones and type(before) is bytes and len(stored) > len(before)
+        if may_have_offsets and self._only_lacks_offsets(before, value):
+            return before
+        if stored == before:
+            return stored
+        if self._has_two_forms and self._only_has_former_form(before, stored):
+            return before
+        return self._bounded(stored)
+
+    def _only_has_former_form(self, before: Any, stored: bytes) -> bool:
+        """Whether a value is as release 0.8 stored it. Looking at it must not count as a change."""
+        mark = encode(EXACT)
+        if type(before) is not bytes or mark in before or mark not in stored:
+            return False
+        with suppress(msgspec.ValidationError, TypeError):
+            return self._to_bytes(self.fetch(before), ENCODE) == stored
+        return False
 
     def _only_lacks_offsets(self, before: bytes, value: Any) -> bool:
         """Whether a value is as release 0.6 stored it. Looking at it must not count as a change."""

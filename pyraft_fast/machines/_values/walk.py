@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator
+from copy import copy
+from itertools import repeat
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast.machines._values.codecs import (
@@ -14,13 +16,15 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.places import Step, homes_in, steps_of
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE
-from pyraft_fast.machines._values.rare_codecs import Tagged
+from pyraft_fast.machines._values.rare_codecs import Backlink, Tagged
 from pyraft_fast.machines._values.records import RecordField
+from pyraft_fast.machines._values.revised import Revised, is_marked
 
 FOREIGN_STEP: Final = "[...]"  # to any depth in a type that only pydantic knows
-Part: TypeAlias = tuple[str, Codec, Any, Any]  # a step of the path, and its type, data and value
+Part: TypeAlias = tuple[Step, Any, Any]  # with its data and its value
 
 
 class Record(NamedTuple):
@@ -39,9 +43,14 @@ class Record(NamedTuple):
         """What its data have besides its fields."""
         return self.codec.unknown_in(self.data)
 
-    def unknown_at(self, paths: Container[str]) -> set[Any]:
-        """The names of its unknown fields that have one of these paths."""
-        return {name for name in self.unknown if f"{self.path}.{name}" in paths}
+    def undeclared_at(self, paths: Container[str]) -> set[Any]:
+        """The names of its unknown or extra fields that have one of these paths."""
+        names = (
+            self.codec.undeclared_in(self.data)
+            if self.codec.takes_any_field and self.codec.has_extras
+            else self.unknown
+        )
+        return {name for name in names if f"{self.path}.{name}" in paths}
 
     @property
     def lacking(self) -> list[tuple[RecordField, Codec]]:
@@ -52,58 +61,71 @@ class Record(NamedTuple):
 
 def records_in(codec: Codec, data: Any, value: Any) -> Iterator[Record]:
     """Walk decoded data and their value side by side, and yield each object with fields."""
-    return _records(codec, data, value, "", {})
+    return _records(codec, data, value, "", {}, homes_in(codec))
 
 
 def _records(
-    codec: Codec, data: Any, value: Any, path: str, outer: dict[Codec, str]
+    codec: Codec,
+    data: Any,
+    value: Any,
+    path: str,
+    outer: dict[Codec, str],
+    homes: dict[Codec, Step],
 ) -> Iterator[Record]:
-    """`outer` has the paths of the records around the value."""
+    """`outer` has the paths of the types around the value."""
+    if isinstance(codec, Revised) and codec.former is not None and not is_marked(data):
+        data = codec.for_pydantic(data)
+        codec = codec.former
     if isinstance(codec, Foreign) and codec.has_records and value is not None:
         for record in codec.records_in(data, value):
             yield Record(path + FOREIGN_STEP, *record)
     if not isinstance(data, dict | list | tuple):
         return
+    if codec in homes:
+        path, outer = homes[codec].path, {}
+    elif codec in outer:  # go on as from the outer one, without the types in between
+        path = outer[codec]
+        outer = {other: start for other, start in outer.items() if path.startswith(start)}
+    else:
+        outer = outer | {codec: path}
     if isinstance(codec, RecordCodec):
         if isinstance(data, dict) == codec.is_array:  # a validator has read another layout
             return
-        if codec in outer:  # go on as from the outer one, without the records in between
-            path = outer[codec]
-            outer = {other: start for other, start in outer.items() if path.startswith(start)}
-        else:
-            outer = outer | {codec: path}
         yield Record(path, codec, data, value)
     if value is None:  # an element of a set that equals none, because its default is generated
         return
-    for step, inner, inner_data, inner_value in _parts(codec, data, value):
-        yield from _records(inner, inner_data, inner_value, path + step, outer)
+    for step, inner_data, inner_value in _parts(codec, data, value):
+        yield from _records(step.codec, inner_data, inner_value, path + step.path, outer, homes)
 
 
 def _parts(codec: Codec, data: Any, value: Any) -> Iterator[Part]:
     if isinstance(codec, Tagged):  # only the data are a pair of name and value
         pair = codec.member(data)
-        if isinstance(pair, TupleCodec):
-            yield "[1]", pair.items[1], data[1], value
+        if isinstance(pair, TupleCodec) and not isinstance(data, dict) and len(data) == 2:
+            yield steps_of(pair)[1], data[1], value
     elif isinstance(codec, Choice):
-        yield "", codec.member(data), data, value
+        yield Step("", "", codec.member(data)), data, value
+    elif isinstance(codec, Backlink):
+        yield Step("", "", codec.target.bare), data, value
+    elif isinstance(codec, Revised):
+        is_generator = type(value) is type(iter([]))  # which must not be used up
+        items: Any = copy(value) if is_generator else value
+        yield steps_of(codec)[0], data[1] if is_marked(data) else data, items
     elif isinstance(codec, RecordCodec):
         yield from _fields(codec, codec.by_name(data), value)
     elif isinstance(codec, MapCodec):
-        for item_data, item in zip(data.values(), value.values(), strict=False):
-            yield "[]", codec.item, item_data, item
+        yield from zip(repeat(steps_of(codec)[1]), data.values(), value.values())
     elif isinstance(codec, TupleCodec):
-        for at, part in enumerate(zip(codec.items, data, value, strict=False)):
-            yield f"[{at}]", *part
+        yield from zip(steps_of(codec), data, value, strict=False)
     elif isinstance(codec, ItemsCodec):
         yield from _elements(codec, codec.elements(data), value)
 
 
 def _fields(codec: RecordCodec, data: dict[str, Any], record: Any) -> Iterator[Part]:
     get: Any = dict.get if isinstance(record, dict) else getattr
-    for field, inner in codec.fields:
-        name = field.stored_name
-        if name in data:
-            yield f".{name}", inner, data[name], get(record, field.name, None)
+    for (field, _), step in zip(codec.fields, steps_of(codec), strict=True):
+        if field.stored_name in data:
+            yield step, data[field.stored_name], get(record, field.name, None)
 
 
 def _elements(codec: ItemsCodec, data: list[Any], items: Any) -> Iterator[Part]:
@@ -111,5 +133,4 @@ def _elements(codec: ItemsCodec, data: list[Any], items: Any) -> Iterator[Part]:
         members = {item: item for item in items}
         copies = decode(encode(data))  # `lift` may reuse its data
         items = [members.get(codec.item.lift(item, ENCODE)) for item in copies]
-    for item_data, item in zip(data, items, strict=False):
-        yield "[]", codec.item, item_data, item
+    return zip(repeat(steps_of(codec)[0]), data, items)

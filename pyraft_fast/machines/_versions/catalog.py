@@ -41,6 +41,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     # By field and path: is a text a plain `str` in every class so far? The schema does not tell.
     texts: dict[str, dict[str, bool]] = {}
     secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
+    has_own_codecs: bool = False  # it was recorded at level 9 or later; see `description`
 
     def has(self, kind: Problem) -> bool:
         """Whether its problem is of this kind."""
@@ -56,12 +57,11 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
         Unlike the paths in `removed`, theirs name the class in a union, as in "[](Dog).breed".
         """
-        removed = tuple(f"{path}{end}" for path in self.removed for end in ".[")
+        removed = tuple(f"{_bare(path)}{end}" for path in self.removed for end in ".[")
         return {
             path: names
             for path, names in self.withdrawn.get(field, {}).items()
-            if path in self.labels.get(field, {})
-            or (field + re.sub(r"(?<!keys)\(.*?\)", "", path) + ".").startswith(removed)
+            if path in self.labels.get(field, {}) or f"{_bare(field + path)}.".startswith(removed)
         }
 
     def but(self, **changes: Any) -> CatalogEntry:
@@ -71,6 +71,11 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     def encode(self) -> bytes:
         """For the store and for log entries."""
         return msgspec.json.encode(self, order="deterministic")
+
+
+def _bare(path: str) -> str:
+    """What a path and its label have in common; see `places.Step`."""
+    return re.sub(r"(\[\d+\])+(?=\.)", "", re.sub(r"(?<!keys)\(.*?\)", "", path))
 
 
 def decode(data: bytes | None) -> CatalogEntry:

@@ -66,7 +66,7 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
 
 
 def _completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
-    form = view.form_of(name)
+    form = view.transaction.current_rules().writer_of(view.form_of(name))
     notes = noting()
     completed = view.with_first(name, stored)
     form.fetch(completed, notes)
@@ -76,6 +76,6 @@ def _completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) ->
         with_defaults = rewritten(form, completed)
         if form.can_fetch(with_defaults):
             completed = with_defaults
-    if notes.has_unknown and not is_urgent:
+    if (notes.has_unknown or form.has_open_models) and not is_urgent:
         completed = without_dropped(form, completed)
     return view.completed(completed) if isinstance(view, TimerTable) else completed

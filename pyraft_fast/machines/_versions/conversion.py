@@ -50,7 +50,7 @@ def _check_kept(step: FieldMigration, drops: Set[str], stored: bytes, new: Any) 
     before = decode(stored)
     unseen = {}
     for record in records_in(step.old.codec, before, step.old.fetch(stored)):
-        kept = step.kept - record.unknown_at(drops)
+        kept = step.kept - record.undeclared_at(drops)
         unseen[id(record.data)] = kept & record.unknown.keys()
     lost = {*_changed_fields(before, decode(new) if type(new) is bytes else new, unseen)}
     if lost:
@@ -186,7 +186,8 @@ class Converter(Conversion):
                 self.values[name] = self._convert(name, stored)
 
     def _convert(self, name: str, stored: Any) -> Any:
-        return converted(self._step, self._form, stored, self._source, name)
+        form = self._transaction.current_rules().writer_of(self._form)
+        return converted(self._step, form, stored, self._source, name)
 
     def current(self, name: str, stored: Any) -> Any:
         """See the base class. An item is converted once, however often `migrate` fetches it."""

@@ -13,6 +13,7 @@ from collections.abc import Collection, Mapping
 from itertools import count
 from typing import Final
 
+from pyraft_fast.machines._versions.alignment import aligned, in_terms_of
 from pyraft_fast.machines._versions.schema import (
     OPTIONAL,
     TABLE,
@@ -55,7 +56,7 @@ class Evolution:
         if is_raw[0] != is_raw[1]:  # other values are told apart by not being bytes
             self.losses += differences(name, old, new, may_grow=False)
         else:
-            self._compare(name, old, new)
+            self._compare(name, *aligned(old, new))
 
     def _compare(self, where: str, old: Type, new: Type) -> None:
         if where.endswith(KEYS):  # a key is found by its text
@@ -65,10 +66,7 @@ class Evolution:
             ]
             return
         old, new = _unwrapped(old), _unwrapped(new)
-        if "typeddict" in old and "record" in new:  # see `differences`
-            old = {name: old[name] for name in old if name != "typeddict"} | {
-                "record": new["record"]
-            }
+        old = in_terms_of(old, new)
         gone = [name for name in old if name not in new and (name != "int" or "float" not in new)]
         came = [name for name in new if name not in old]
         if gone:

@@ -19,6 +19,7 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
+from pyraft_fast.machines._versions.description import Description
 from pyraft_fast.machines._versions.first_defaults import FirstDefaults
 from pyraft_fast.machines._versions.problems import needs_other
 from pyraft_fast.machines._versions.release import Release
@@ -40,6 +41,9 @@ class OldLogs(Protocol):
 
     def level_of(self, shape: Shape) -> int:
         """The level that the features of a class need."""
+
+    def former_shape(self, shape: Shape) -> Shape:
+        """A class with the codecs that it has below level 9."""
 
     def apply_step(
         self, transaction: MachineTransaction, lineages: dict[str, Lineage], words: list[Any]
@@ -74,7 +78,8 @@ class Lineage:
     ) -> None:
         self.transaction = transaction
         self.old_logs = old_logs
-        self.releases = {release.version: release for release in map(Release, machines)}
+        releases = (Release(machine, old_logs.former_shape) for machine in machines)
+        self.releases = {release.version: release for release in releases}
         self.newest = self.releases[max(self.releases)]
         self.name = self.newest.machine.machine_name
         self.version_key = ("version", self.name)  # wakes callers who wait for a migration
@@ -106,8 +111,11 @@ class Lineage:
         self._stored = self._catalog.get(self.name)
         self._followed_rules = self.transaction.current_rules()
         entry = self._entry = catalog.decode(self._stored)
+        is_current = entry.has_own_codecs if entry.schema else self._followed_rules.has_own_codecs
         for release in self.releases.values():
-            release.machine._fields.defaults = release.shape.defaults | self._kept_defaults(release)
+            release.has_former_entry = not is_current
+            defaults = release.written_shape.defaults
+            release.machine._fields.defaults = defaults | self._kept_defaults(release)
             self._restore_defaults(release)
             lacking = {*release.with_generated} - self._complete(release)
             release.machine._fields.is_incomplete = bool(lacking - release.tables.keys())
@@ -133,17 +141,20 @@ class Lineage:
         names = defaults and self._kept_fields(release)
         return {name: unpackb(default) for name, default in defaults.items() if name in names}
 
-    def _first_defaults(self, release: Release, field: str) -> dict[str, bytes]:
+    def _first_defaults(
+        self, release: Release, field: str, description: Description
+    ) -> dict[str, bytes]:
         """The defaults that a field's values get while it is filled, if a class is in charge."""
         first = self._entry.first_defaults.get(field, {})
         first = first if first and field in self._kept_fields(release) else {}
-        return {path: first.get(path, own) for path, own in release.defaults[field].items()}
+        return {path: first.get(path, own) for path, own in description.defaults[field].items()}
 
     def _restore_defaults(self, release: Release) -> None:
         for view in release.machine._fields, *release.tables.values():
             view.first_defaults = None
         for field in self._entry.first_defaults.keys() & release.with_defaults:
-            changed = self._first_defaults(release, field).items() - release.defaults[field].items()
+            first = self._first_defaults(release, field, release.description)
+            changed = first.items() - release.description.defaults[field].items()
             if changed:
                 view = release.part_of(field)
                 view.first_defaults = view.first_defaults or FirstDefaults()
@@ -159,44 +170,63 @@ class Lineage:
 
     def _has_calls(self, release: Release) -> bool:
         """The catalog also keeps the calls of other releases, since their timers may still wait."""
-        return release.calls.items() <= self._entry.calls.items()
+        return release.description.calls.items() <= self._entry.calls.items()
+
+    def _to_record(self, release: Release) -> Description:
+        """The description that the next entry gets."""
+        is_current = self.transaction.current_rules().has_own_codecs
+        return release.current if is_current else release.description
 
     def record(self, release: Release) -> dict[str, Any]:
         """The fields of the catalog entry while a class is in charge."""
         self.follow_catalog()
         entry = self._entry
         fields = release.machine._fields
-        recorded: dict[str, Any] = {"version": release.version, "schema": release.schema}
-        recorded["labels"] = release.labels
-        recorded["complete"] = sorted(self._complete(release))
+        rules = self.transaction.current_rules()
+        new = self._to_record(release)
+        recorded: dict[str, Any] = {"version": release.version, "schema": new.schema}
+        recorded["labels"] = new.labels
+        recorded["has_own_codecs"] = not new.is_former
+        recorded["complete"] = sorted(
+            name for name in self._complete(release) if new.schema[name] == entry.schema[name]
+        )
         recorded["defaults"] = {
-            name: packb(fields.forms[name].completed(stored))
+            name: packb(rules.writer_of(fields.forms[name]).completed(stored))
             for name, stored in fields.defaults.items()
         }
         if entry.version == release.version:
-            latest = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
-            former = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
-            # Earlier classes could not read what a retyped field is going to hold.
-            recorded["former"] = (
-                [at for at in former if at < 0] if self._retyped(release) else former
-            )
-        if self.transaction.current_rules().keeps_removed_fields:
+            recorded["former"] = self._former_checksums(release, new)
+        if rules.keeps_removed_fields:
             recorded["removed"] = self._removed(release)
-            recorded["calls"] = entry.calls | release.calls
-            recorded["dropped"] = sorted(release.dropped.keys() & entry.dropped)
-            recorded["secrets"] = release.secrets
+            recorded["calls"] = entry.calls | new.calls
+            # Release 0.8 counts some fields as dropped that it has not found.
+            dropped = entry.dropped if new is release.description else []
+            recorded["dropped"] = sorted(release.dropped.keys() & dropped)
+            recorded["secrets"] = new.secrets
             recorded["withdrawn"] = self._withdrawn(release)
-            recorded["texts"] = self._texts(release)
-            due = {*release.with_defaults} - {*recorded["complete"], *release.shape.timers}
-            recorded["first_defaults"] = {name: self._first_defaults(release, name) for name in due}
+            recorded["texts"] = self._texts(new)
+            due = {*new.with_defaults} - {*recorded["complete"], *release.shape.timers}
+            recorded["first_defaults"] = {
+                name: self._first_defaults(release, name, new) for name in due
+            }
         return recorded
 
-    def _texts(self, release: Release) -> dict[str, dict[str, bool]]:
+    def _former_checksums(self, release: Release, new: Description) -> list[int]:
+        """The classes to which the program can go back from this one."""
+        entry = self._entry
+        latest = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
+        former = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
+        if self._retyped(release):  # earlier classes could not read what it is going to hold
+            return [at for at in former if at < 0]
+        # A change that the former description does not show must not pass for a rollback.
+        return [at for at in former if new.is_former or at != release.former_checksum]
+
+    def _texts(self, description: Description) -> dict[str, dict[str, bool]]:
         """Within a version, a class that has parsed a text once may return after a rollback."""
-        known = self._entry.texts if release.version == self._entry.version else {}
+        known = self._entry.texts if description.shape.version == self._entry.version else {}
         return {
             name: {path: own[path] and known.get(name, {}).get(path, True) for path in own}
-            for name, own in release.texts.items()
+            for name, own in description.texts.items()
             if own
         }
 
@@ -234,7 +264,7 @@ class Lineage:
             if self.holds(name, schema)
         }
         if release.shape.timers:
-            for name, new in (entry.calls | release.calls).items():
+            for name, new in (entry.calls | release.description.calls).items():
                 before = [entry.withdrawn.get(f"{name}()", {}), entry.calls.get(name, {})]
                 members[f"{name}()"] = withdrawn(before, new)
         return {name: lost for name, lost in members.items() if lost}
@@ -249,18 +279,23 @@ class Lineage:
 
     def is_former(self, release: Release) -> bool:
         """Whether a class has been in charge before, so that deploying it is a rollback."""
-        if any(release.parsed_texts(name, self._entry) for name in release.texts):
+        former = self._entry.former
+        if not former:
             return False
-        return catalog.checksum([release.schema, release.labels]) in self._entry.former
+        if any(release.parsed_texts(name, self._entry) for name in release.description.texts):
+            return False
+        return release.description.checksum in former or release.former_checksum in former
 
     def is_recorded(self, release: Release) -> bool:
         """Whether the catalog describes this very class."""
         entry = self.entry
-        if (entry.version, entry.schema) != (release.version, release.schema):
+        if entry.version != release.version or release.description is not self._to_record(release):
+            return False
+        if entry.schema != release.schema:
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
-        has_calls = self._has_calls(release) and entry.secrets == release.secrets
-        has_calls = has_calls and entry.texts == self._texts(release)
+        has_calls = self._has_calls(release) and entry.secrets == release.description.secrets
+        has_calls = has_calls and entry.texts == self._texts(release.description)
         has_calls = has_calls or not self.transaction.current_rules().records_timer_calls
         has_drops = release.dropped.keys() >= {*entry.dropped}
         return has_defaults and has_calls and has_drops and entry.labels == release.labels

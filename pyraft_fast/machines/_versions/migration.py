@@ -63,7 +63,7 @@ def _checked(
     release: Release, field: str, stored: CatalogEntry, is_replayed: bool
 ) -> FieldMigration:
     """The step for a field. A converter of timers must return calls that their writes accept."""
-    step = release.shape.steps[field]
+    step = release.written_shape.steps[field]
     table = release.tables.get(field)
     decimals = release.machine._work.decimals
     if not isinstance(table, TimerTable):
@@ -178,7 +178,7 @@ class Migration:
         self._check_drops()
         for name in self.converting:
             step = self._steps[name]
-            form = self.release.tables[name].form
+            form = self.release.written_shape.value_forms[name]
             title = self._title(step.source)
             for key, stored in self._transaction.databases.enter(title).data.pairs():
                 converted(step, form, stored, title, key)
@@ -215,10 +215,12 @@ class Migration:
         for name, step in self._steps.items():
             if step.source not in self._schema:
                 raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
-            taken = stored_type(step.old)
+            description = self.release.description
+            old_form = description.shape.steps[name].old
+            taken = stored_type(old_form, description.is_former)
             if name in self.converting:
                 taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
-            names = labels(step.old.codec, "[]" if name in self.converting else "")
+            names = labels(old_form.codec, "[]" * (name in self.converting), description.is_former)
             names |= {
                 path: label
                 for path, label in self.release.labels.get(name, {}).items()
@@ -323,7 +325,7 @@ class Migration:
             stored = fields.data.get(step.source)
             if name in fields.forms and stored is not None:
                 fields.remove(step.source)
-                form = fields.forms[name]
+                form = self._transaction.current_rules().writer_of(fields.forms[name])
                 fields.changes[name] = converted(step, form, stored, fields.title, step.source)
         try:
             if self.release.runs_migrate(self.source):

@@ -175,8 +175,8 @@ class Outlines(PeerReleases):
         outline = Outline({}, {})
         for machine, version in in_charge.items():
             release = self._lineages()[machine].releases[version]
-            checksum = catalog.checksum([release.schema, release.labels])
-            outline.machines[machine] = StateOutline(version, checksum, _fields_of(release.schema))
+            fields = _fields_of(release.current.schema)
+            outline.machines[machine] = StateOutline(version, release.current.checksum, fields)
             for name, method in release.methods.items():
                 if method.is_write and name in self._codes:
                     outline.writes[name] = _signature_of(method, version, self._codes[name])

@@ -238,6 +238,8 @@ class Registry(MachineVersions):
                 driver.stop()
 
     def step(self, name: str, is_lenient: bool) -> Callable[..., Any] | None:
+        if name == MIGRATE:
+            return self.apply
         known = [
             release.step_name
             for each in self.lineages.values()

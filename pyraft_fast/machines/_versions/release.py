@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import cached_property
 from typing import Any
 
@@ -11,29 +12,26 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import ConfigError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import Method, shape_of
+from pyraft_fast.machines._classes.shape import Method, Shape, shape_of
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import StoreView
-from pyraft_fast.machines._values.traits import holds_secret
+from pyraft_fast.machines._values.places import homes_in
 from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.description import Description
 from pyraft_fast.machines._versions.evolution import Evolution
-from pyraft_fast.machines._versions.first_defaults import constant_defaults
 from pyraft_fast.machines._versions.schema import (
     Labels,
     Schema,
     Type,
     describe,
     differences,
-    labels,
-    labels_of,
     losses,
+    positions_in,
     record_fields,
     relabelings,
     replacements,
     reuses,
-    schema_of,
-    texts_in,
 )
 
 
@@ -71,9 +69,12 @@ def _relies_on(kind: type[Machine], base: Any) -> bool:
 class Release:
     """One version of a machine on one node."""
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: Machine, former_shape: Callable[[Shape], Shape]) -> None:
         self.machine = machine
         self.shape = shape_of(type(machine))
+        self.current = Description(self.shape, is_former=False)
+        self.has_former_entry = False  # its lineage keeps this up to date
+        self._former_shape = former_shape
         self.version = self.shape.version
         methods = (*self.shape.methods.values(), *self.shape.timers.values())
         self.methods = {method.name: method for method in methods}
@@ -94,9 +95,6 @@ class Release:
         }
         steps = self.shape.steps
         self.migrated = {*steps, *(step.source for step in steps.values()), *self.shape.drops}
-        # The fields whose values may lack a default, and those where it is a generated one.
-        self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
-        self.with_generated = [name for name, form in forms.items() if form.has_generated]
 
     def part_of(self, field: str) -> StoreView:
         """The store that holds a field."""
@@ -132,7 +130,7 @@ class Release:
         recorded = set()
         for name in stored.schema.keys() & {*self.with_generated} - {*self.dropped.values()}:
             known = {path.rpartition(".")[2] for path in record_fields("", stored.schema[name])}
-            records = self.shape.value_forms[name].traits.records
+            records = self.description.shape.value_forms[name].traits.records
             slots = (slot for record in records for slot, _ in record.fields if slot.is_generated)
             if {slot.stored_name for slot in slots} <= known:
                 recorded.add(name)
@@ -153,25 +151,53 @@ class Release:
         return self.has_migrate and not self._migrate_version and kind.migrate in before
 
     @cached_property
+    def former(self) -> Description:
+        """The class as release 0.8 describes it."""
+        return Description(self._former_shape(self.shape), is_former=True)
+
+    @property
+    def description(self) -> Description:
+        """The description that can be compared with the catalog's entry."""
+        return self.former if self.has_former_entry else self.current
+
+    @property
+    def written_shape(self) -> Shape:
+        """The class with the codecs that store its values at this level."""
+        return (
+            self.shape if self.machine._work.current_rules().has_own_codecs else self.former.shape
+        )
+
+    @property
     def schema(self) -> Schema:
         """The types that this class stores."""
-        return schema_of(self.shape)
+        return self.description.schema
 
-    @cached_property
+    @property
     def labels(self) -> dict[str, Labels]:
-        """The stored values of enum members and the stored names of attributes, by field."""
-        return labels_of(self.shape)
+        """See `Description`."""
+        return self.description.labels
+
+    @property
+    def with_defaults(self) -> list[str]:
+        """The fields whose values may lack a default."""
+        return self.description.with_defaults
+
+    @property
+    def with_generated(self) -> list[str]:
+        """Those of them where it may be a generated one."""
+        return self.description.with_generated
+
+    @property
+    def secrets(self) -> list[str]:
+        """See `Description`."""
+        return self.current.secrets
 
     @cached_property
-    def defaults(self) -> dict[str, dict[str, bytes]]:
-        """The constant defaults of its records, by field and path."""
-        forms = self.shape.value_forms
-        return {name: constant_defaults(forms[name]) for name in self.with_defaults}
-
-    @cached_property
-    def texts(self) -> dict[str, dict[str, bool]]:
-        """See `CatalogEntry.texts`."""
-        return {name: texts_in(form.codec) for name, form in self.shape.value_forms.items()}
+    def former_checksum(self) -> int | None:
+        """The checksum that it had below level 9, if that is another one and is cheap to find."""
+        if any(homes_in(form.codec) for form in self.shape.forms):
+            return None
+        return None if self.former.checksum == self.current.checksum else self.former.checksum
 
     def parsed_texts(self, field: str, stored: catalog.CatalogEntry) -> list[str]:
         """The texts that were stored as they came, and that this class would parse."""
@@ -179,38 +205,9 @@ class Release:
         before = stored.texts.get(field, {})
         return [
             f"{start}{path} is stored as str, but declared as a type that may change its text"
-            for path, is_plain in self.texts.get(field, {}).items()
+            for path, is_plain in self.description.texts.get(field, {}).items()
             if before.get(path) and not is_plain
         ]
-
-    @cached_property
-    def calls(self) -> dict[str, Labels]:
-        """The positions and labels of the parameters of commands with enums, or for timers."""
-        calls: dict[str, Labels] = {}
-        for name, method in self.shape.methods.items():
-            if method.numbers or (method.is_write and self.shape.timers):
-                places = {
-                    parameter.name: f"argument {at}"
-                    for at, parameter in enumerate(method.parameters, 1)
-                }
-                calls[name] = {"": places}
-                for at, form in enumerate(method.forms, 1):
-                    calls[name] |= labels(form.codec, f": argument {at}", is_argument=True)
-        return calls
-
-    @cached_property
-    def secrets(self) -> list[str]:
-        """The parameters of writes, and the fields inside them, that hold a secret."""
-        secrets = set()
-        for method in (method for method in self.shape.methods.values() if method.is_write):
-            for at, form in enumerate(method.forms, 1):
-                if holds_secret(form.codec):
-                    secrets.add(f"{method.name} {at}")
-                for record in form.traits.records:
-                    for field, inner in record.fields:
-                        if holds_secret(inner):
-                            secrets |= {field.name, field.stored_name}
-        return sorted(secrets)
 
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
         """Why this class cannot use a field that was stored as an entry describes it."""
@@ -233,19 +230,19 @@ class Release:
     def misread_calls(self, stored: catalog.CatalogEntry) -> list[str]:
         """The enum members that callers of the stored class send by another number."""
         problems = []
-        for name in sorted(stored.calls.keys() & self.calls.keys()):
+        for name in sorted(stored.calls.keys() & self.description.calls.keys()):
             old = {
                 path: {member: value for member, value in names.items() if value.isdigit()}
                 for path, names in stored.calls[name].items()
             }
             if self.shape.methods[name].serves(stored.version):
-                problems += relabelings(name, old, self.calls[name], "sent")[:1]
+                problems += relabelings(name, old, self.description.calls[name], "sent")[:1]
         return problems
 
     def timer_losses(self, command: str, stored: catalog.CatalogEntry) -> list[str]:
         """Why this class would misread the arguments of the timers that wait for a write."""
         old = stored.calls.get(command, {})
-        new = self.calls.get(command, {})
+        new = self.description.calls.get(command, {})
         where = f"a timer for {command}"
         problems = relabelings(where, old, new)
         problems += reuses(where, stored.withdrawn.get(f"{command}()", {}), new)
@@ -276,14 +273,17 @@ class Release:
 
     @cached_property
     def step_name(self) -> str:
-        """The name of the log entries that run this class's migration.
+        """The name of the log entries that ran this class's migration below level 5.
 
         It stays the same when the class is renamed or moved, but not when it loses a converter.
         """
+        return self._step_name(self.former.schema)
+
+    def _step_name(self, schema: Schema) -> str:
         kind = self.shape.kind
         sources = {name: step.source for name, step in self.shape.steps.items()}
         migrates = self.runs_migrate(self.version - 1)
-        outline = catalog.checksum([self.schema, sources, self.shape.drops, migrates])
+        outline = catalog.checksum([schema, sources, self.shape.drops, migrates])
         return f"{MIGRATE} {kind.machine_name} {self.version} {outline:08x}"
 
     @cached_property
@@ -296,21 +296,22 @@ class Release:
     @cached_property
     def code(self) -> int:
         """A fingerprint of the schema and the migration's code."""
-        return catalog.checksum([self.step_name, self.migration_codes])
+        return catalog.checksum([self._step_name(self.current.schema), self.migration_codes])
 
     @cached_property
     def types(self) -> dict[str, Any]:
         """For each write, the types that a node must know to lose no part of a value."""
         return {
             name: [
-                self.schema,
-                self.labels,
+                self.current.schema,
+                self.current.labels,
                 method.since,
                 method.least,
                 describe(method.answer.codec),
                 [describe(form.codec) for form in method.forms],
                 *filter(None, [form.traits.stated for form in (*method.forms, method.answer)]),
                 *_confusable(method),
+                *filter(None, map(positions_in, (*method.forms, method.answer))),
             ]
             for name, method in self.methods.items()
         }

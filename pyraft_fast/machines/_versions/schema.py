@@ -3,13 +3,18 @@
 A type is described as JSON: an object with one entry per alternative of the type. `int | None` is
 `{"int": {}, "None": {}}`, and a dataclass is `{"record": {".price": {"int": {}}}}`. Names of
 classes appear only where they are stored, so classes can be renamed and moved.
+
+With `is_former`, a function gives what release 0.8 records; see `description`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
+from enum import Enum
 from typing import Any, Final
 
+from msgspec import ValidationError
 from msgspec import inspect as kinds
 
 from pyraft_fast.machines._classes.shape import VERSION, Shape
@@ -17,17 +22,27 @@ from pyraft_fast.machines._values.codecs import (
     Choice,
     Codec,
     ItemsCodec,
-    MapCodec,
     RecordCodec,
     Scalar,
     TupleCodec,
 )
 from pyraft_fast.machines._values.foreign import Foreign
-from pyraft_fast.machines._values.places import places_in
-from pyraft_fast.machines._values.rare_codecs import Deque
+from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.places import Unfolding, places_in, steps_of
+from pyraft_fast.machines._values.plain import plain, to_json
+from pyraft_fast.machines._values.purpose import ENCODE
+from pyraft_fast.machines._values.rare_codecs import Backlink, Deque, Tagged
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.alignment import (
+    CUSTOM,
+    DEFINES,
+    REFERS,
+    aligned,
+    in_terms_of,
+)
+from pyraft_fast.machines._versions.alignment import OPTIONAL as OPTIONAL
+from pyraft_fast.machines._versions.alignment import Type as Type
 
-Type = dict[str, Any]
 Schema = dict[str, Type]  # by field of the machine
 # What the names in a program stand for in the data, by path and name: {"[].state": {"PAID": "2"}}.
 Labels = dict[str, dict[str, str]]
@@ -35,56 +50,77 @@ KEY_FIELDS: Final = "the list of fields"
 FIELD: Final = "the field "  # starts the label of a field in an argument
 TABLE: Final = "table"
 REDECLARE: Final = "declare that member again, and put the new ones after it"
-OPTIONAL: Final = "?"  # ends the name of a field that has a default
 
 
-def schema_of(shape: Shape) -> Schema:
+def schema_of(shape: Shape, is_former: bool = False) -> Schema:
     """The schema that a class stores."""
-    schema = {name: stored_type(form) for name, form in shape.fields.items() if name != VERSION}
+    schema = {
+        name: stored_type(form, is_former) for name, form in shape.fields.items() if name != VERSION
+    }
     for name, (keys, values) in shape.tables.items():
-        schema[name] = {TABLE: {".keys()": describe(keys.codec), "[]": stored_type(values)}}
+        schema[name] = {
+            TABLE: {".keys()": describe(keys.codec), "[]": stored_type(values, is_former)}
+        }
     return schema
 
 
-def stored_type(form: ValueType) -> Type:
+def stored_type(form: ValueType, is_former: bool = False) -> Type:
     """The type of a whole value.
 
     An `int` is stored as it is, but as msgpack if a NewType, alias or type variable stands for it.
     """
-    found = describe(form.codec)
+    found = describe(form.codec, is_former)
     is_wrapped = is_bare(found) and not form.is_simple
     return {f"NewType of {name}": {} for name in found} if is_wrapped else found
 
 
-def describe(codec: Codec, outer: tuple[Codec, ...] = ()) -> Type:
-    """One type; `outer` are the records that contain it."""
+def describe(root: Codec, is_former: bool = False) -> Type:
+    """One type."""
+    return _describe(root, "", (), Unfolding(root, is_former))
+
+
+def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: Unfolding) -> Type:
+    """`outer` are the records that contain the type."""
+    number = unfolding.numbers.get(codec)
+    if isinstance(codec, RecordCodec):
+        if not unfolding.enters(codec, label, outer):
+            if number is None:
+                return {f"enclosing record {outer.index(codec)}": {}}
+            return {"record": {f"{REFERS}{number}": {}}}
+        outer = (*outer, codec)
+    parts = [
+        (step, _describe(step.codec, label + step.label, outer, unfolding))
+        for step in steps_of(codec)
+    ]
+    by_path = {step.path: inner for step, inner in parts}
     match codec:
+        case Members():
+            return {repr(data): {} for data in codec.values + [None] * codec.is_optional}
         case Scalar():
-            return {name: {} for info in codec.infos for name in _names(info)}
-        case ItemsCodec():
-            name = "set" if codec.cls in (set, frozenset) else "list"
-            name = "deque" if isinstance(codec, Deque) else name
-            return {name: {"[]": describe(codec.item, outer)}}
-        case TupleCodec():
             return {
-                "tuple": {f"[{at}]": describe(item, outer) for at, item in enumerate(codec.items)}
+                name: by_path if name == CUSTOM else {}
+                for info in codec.infos
+                for name in _names(info)
             }
-        case MapCodec():
-            keys, values = describe(codec.key, outer), describe(codec.item, outer)
-            return {"dict": {".keys()": keys, "[]": values}}
+        case Backlink():
+            return {f"enclosing type {codec.distance}": {}}
+        case Deque():
+            return {"deque": by_path}
+        case ItemsCodec():
+            return {"set" if codec.cls in (set, frozenset) else "list": by_path}
         case Choice():
             return {
-                " ".join([name, *map(str, codec.tags.get(member, {}).values())]): parts
-                for member in codec.members
-                for name, parts in describe(member, outer).items()
+                " ".join([name, *map(str, codec.tags.get(step.codec, {}).values())]): inner
+                for step, member in parts
+                for name, inner in member.items()
             }
-        case RecordCodec() if codec not in outer:
-            fields = {}
-            for at, (field, inner) in enumerate(codec.fields):
-                name = f"[{at}]" * codec.is_array + f".{field.stored_name}"
-                fields[name + OPTIONAL * (not field.is_required)] = describe(inner, (*outer, codec))
-            return {"record": fields}
-    return {f"enclosing record {outer.index(codec)}": {}}
+        case RecordCodec():
+            fields = {
+                step.path + OPTIONAL * (not field.is_required): inner
+                for (field, _), (step, inner) in zip(codec.fields, parts, strict=True)
+            }
+            return {"record": fields if number is None else fields | {f"{DEFINES}{number}": {}}}
+    return {"tuple" if isinstance(codec, TupleCodec) else "dict": by_path}
 
 
 def _names(info: Any) -> list[str]:
@@ -96,21 +132,26 @@ def _names(info: Any) -> list[str]:
     return [name if name in ("None", "Any", "Decimal", "UUID") else name.lower()]
 
 
-def labels_of(shape: Shape) -> dict[str, Labels]:
+def labels_of(shape: Shape, is_former: bool = False) -> dict[str, Labels]:
     """The labels of each field of a class that has any."""
-    found = {name: labels(form.codec) for name, form in shape.fields.items()}
+    found = {name: labels(form.codec, "", is_former) for name, form in shape.fields.items()}
     for name, (keys, values) in shape.tables.items():
-        found[name] = labels(keys.codec, ".keys()") | labels(values.codec, "[]")
+        found[name] = labels(keys.codec, ".keys()", is_former) | labels(
+            values.codec, "[]", is_former
+        )
     return {name: names for name, names in found.items() if names}
 
 
-def labels(root: Codec, start: str = "", is_argument: bool = False) -> Labels:
+def labels(
+    root: Codec, start: str = "", is_former: bool = False, is_argument: bool = False
+) -> Labels:
     """The members of the enums in a type, and the fields that are stored under another name.
 
     A timer's arguments have no schema, so their labels also tell how each part is read.
     """
     found: Labels = {}
-    for path, codec, is_outermost in places_in(root, start):
+    for label, codec, is_outermost in places_in(root, is_former):
+        path = start + label
         own: dict[str, str] = {}
         if isinstance(codec, Scalar):
             enums = [info.cls for info in codec.infos if isinstance(info, kinds.EnumType)]
@@ -120,17 +161,57 @@ def labels(root: Codec, start: str = "", is_argument: bool = False) -> Labels:
             own = {slot.name: slot.stored_name for slot in slots if slot.name != slot.stored_name}
             if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
                 own[KEY_FIELDS] = f"({', '.join(slot.stored_name for slot in slots)})"
+        own |= {} if is_former else _meanings(codec)
         own |= _readings(codec) if is_argument else {}
         if own:
             found[path] = found.get(path, {}) | own
     return found
 
 
-def texts_in(root: Codec) -> dict[str, bool]:
+def _meanings(codec: Codec) -> dict[str, str]:
+    """The labels that release 0.8 lacks."""
+    if isinstance(codec, Members):
+        return {name: repr(data) for name, data in codec.names.items()}
+    if isinstance(codec, RecordCodec) and issubclass(codec.cls, Enum):
+        members = codec.cls.__members__.items()
+        with suppress(TypeError, ValueError, ValidationError):  # then no member can be stored
+            return {name: to_json(plain(codec.lower(member, ENCODE))) for name, member in members}
+    return _positions(codec) if isinstance(codec, Tagged) else {}
+
+
+def _positions(union: Tagged) -> dict[str, str]:
+    """In `list[Payment] | list[Refund]`, the tag says only that it is the second list."""
+    found: dict[str, str] = {}
+    for tag, codec in union.alternatives.items():
+        kind = tag.rstrip("+")
+        for inner in () if isinstance(codec, RecordCodec) else _class_names(codec):
+            found.setdefault(f"the {kind} of {inner}", f"{kind} number {tag.count('+') + 1}")
+    return found
+
+
+def _class_names(codec: Codec) -> list[str]:
+    """The names of the outermost records and of the enums in a type."""
+    if isinstance(codec, RecordCodec):
+        return [codec.cls.__name__.partition("[")[0]]
+    enums = [
+        info.cls.__name__
+        for info in getattr(codec, "infos", ())
+        if isinstance(info, kinds.EnumType)
+    ]
+    return [*enums, *(name for child in codec.children() for name in _class_names(child))]
+
+
+def positions_in(form: ValueType) -> list[dict[str, str]]:
+    """What the tags stand for in those unions of a type that number their alternatives."""
+    unions = (part for part in form.traits.parts if isinstance(part, Tagged))
+    return [_positions(union) for union in unions if any("+" in tag for tag in union.alternatives)]
+
+
+def texts_in(root: Codec, is_former: bool) -> dict[str, bool]:
     """The paths of a type's texts, with False for a class that may rewrite them, like `HttpUrl`."""
     return {
         path: not isinstance(codec, Foreign) or hasattr(codec.cls, "get_secret_value")
-        for path, codec, _ in places_in(root)
+        for path, codec, _ in places_in(root, is_former)
         if isinstance(codec, Scalar) and codec.allows(kinds.StrType)
     }
 
@@ -208,9 +289,13 @@ def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) 
 
     With `may_grow`, new alternatives and new fields with a default do not count.
     """
-    if new is not None and "typeddict" in old and "record" in new:
-        # Release 0.5 recorded no fields for a TypedDict of typing_extensions.
-        old = {name: old[name] for name in old if name != "typeddict"} | {"record": new["record"]}
+    if new is not None:
+        old, new = aligned(old, new)
+    return _differences(where, old, new, may_grow)
+
+
+def _differences(where: str, old: Type, new: Type | None, may_grow: bool) -> Iterator[str]:
+    old = in_terms_of(old, new or {})
     if new is None:
         yield f"{where} is stored, but no longer declared"
     elif old.keys() - new.keys() or (not may_grow and new.keys() - old.keys()):
@@ -220,7 +305,7 @@ def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) 
             stored = {part.removesuffix(OPTIONAL): schema for part, schema in parts.items()}
             declared = {part.removesuffix(OPTIONAL): schema for part, schema in new[name].items()}
             for part, schema in stored.items():
-                yield from differences(where + part, schema, declared.get(part), may_grow)
+                yield from _differences(where + part, schema, declared.get(part), may_grow)
             for part in declared:
                 if part not in stored and not (may_grow and part + OPTIONAL in new[name]):
                     yield f"{where}{part} is declared, but not stored"
@@ -239,6 +324,8 @@ def record_fields(where: str, described: Type) -> set[str]:
     found: set[str] = set()
     for name, parts in described.items():
         for part, inner in parts.items():
+            if part.startswith((DEFINES, REFERS)):
+                continue
             path = where + part.removesuffix(OPTIONAL)
             found |= record_fields(path, inner) | ({path} if name.startswith("record") else set())
     return found

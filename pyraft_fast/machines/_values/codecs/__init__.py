@@ -9,7 +9,7 @@ containers that are just as declared. Every leaf and every irregular part goes t
 so no rule exists twice.
 
 The layout is msgspec's own wherever it has one. `tree` builds codecs. The kinds that need not be
-compiled are in `rare_codecs`, `model_codecs` and `foreign`.
+compiled are in `rare_codecs`, `model_codecs`, `members`, `revised` and `foreign`.
 """
 
 from pyraft_fast.machines._values.codecs.base import Checked, Codec

@@ -8,7 +8,6 @@ from pyraft_fast.machines._values.purpose cimport Purpose
 cdef class ItemsCodec(Codec):
     cdef readonly object cls, item
     cdef Codec _item
-    cdef object _abstract_at
     cdef bint _is_sequence
 
     @cython.locals(at=Py_ssize_t)

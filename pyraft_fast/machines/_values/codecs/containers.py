@@ -11,7 +11,6 @@ from msgspec import ValidationError
 from msgspec import inspect as kinds
 
 from pyraft_fast._native._msgpack import Reader, Writer
-from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.codecs.base import (
     LISTED,
     SEQUENCES,
@@ -42,11 +41,10 @@ NULL_LIKE: Final = re.compile(r"\\*null")
 class ItemsCodec(Codec):
     """A list, a set, or a tuple of any length."""
 
-    def __init__(self, cls: Any, item: Codec, abstract_at: notices.Place | None = None) -> None:
+    def __init__(self, cls: Any, item: Codec) -> None:
         Codec.__init__(self)
         self.cls, self.item, self._item = cls, item.bare, item
         self.is_mutable = cls in (list, set, deque)
-        self._abstract_at = abstract_at  # only for a `Sequence`, which a tuple fits too
         self._is_sequence = cls is list or cls is tuple
 
     def children(self) -> abc.Iterable[Codec]:
@@ -59,8 +57,6 @@ class ItemsCodec(Codec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if type(value) is not list and not isinstance(value, (*LISTED, deque)):
             return self.lower_other(value, purpose)
-        if self._abstract_at is not None and type(value) is not list and purpose.warns:
-            notices.warn_as_plain(self._abstract_at, type(value).__name__, "Sequence or Collection")
         items: list[Any] = []
         try:
             for item in value:

@@ -22,8 +22,9 @@ cdef class RecordCodec(Codec):
     cdef public bint is_array, is_recursive, shows_itself, has_extras, may_omit
     cdef public object post_init
     cdef object _rebuild, _class
-    cdef bint _is_model, _is_open, _is_renamed, _takes_any_field, _takes_init_vars
+    cdef bint _is_model, _is_renamed, _takes_init_vars
     cdef bint _has_fields_in_dict, _forbids_unknown
+    cdef readonly bint takes_any_field
     cdef bytes _head
     cdef set _known
     cdef list _slots
@@ -39,7 +40,7 @@ cdef class RecordCodec(Codec):
     cdef list _regular_items(self, value, Purpose purpose)
     @cython.locals(slot=Slot, fields=dict)
     cdef read_regular(self, bytes head, Reader source, Purpose purpose)
-    cdef _check_whole(self, value, Py_ssize_t field_count, Purpose purpose)
+    cdef _check_whole(self, value, Purpose purpose)
     @cython.locals(slot=Slot, at=Py_ssize_t, items=list)
     cpdef bint fits(self, value) except -1
     @cython.locals(slot=Slot, entries=dict, items=list)

@@ -51,7 +51,7 @@ class RecordCodec(Codec):
         self.cls, self._rebuild = cls, rebuild
         self._class: Any = dict if issubclass(cls, dict) else cls  # of the values
         self._is_model = models.is_model(cls)
-        self._takes_any_field = self._is_model and cls.model_config.get("extra") == "allow"
+        self.takes_any_field = self._is_model and cls.model_config.get("extra") == "allow"
         config = getattr(cls, "__struct_config__", None)
         self._forbids_unknown = bool(config and config.forbid_unknown_fields)
         self.tag: dict[str, Any] = {}
@@ -59,7 +59,7 @@ class RecordCodec(Codec):
         self.may_omit = False  # `omit` has to see the fields
         self._takes_init_vars = records.takes_init_vars(cls)
         self.post_init: Any = None
-        self.checks, self._is_open = records.checks_of(cls), records.takes_attributes(cls)
+        self.checks = records.checks_of(cls, rebuild)
         self._has_fields_in_dict = records.has_fields_in_dict(cls)
         self.set_fields([])
 
@@ -103,9 +103,6 @@ class RecordCodec(Codec):
         if not purpose.is_answer and self.cls in type(value).__mro__:
             name, base = type(value).__name__, self.cls.__name__
             raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
-        if self.is_array and purpose.is_strict and isinstance(value, (tuple, list)):
-            extra = range(len(self.tag) + len(self._slots), len(value))
-            notices.warn_undeclared(self.cls, {f"[{at}]" for at in extra})
         is_named = isinstance(value, dict) or models.is_record(type(value))
         if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
             value = self._lower_by_name(value, purpose)
@@ -170,8 +167,6 @@ class RecordCodec(Codec):
                 f"this {type(value).__name__} has {min(unused, key=str)!r}, where the declared "
                 f"{self.cls.__name__} has {lacking[0]!r}: make one of the declared class from it"
             )
-        if unused and not self.has_extras:
-            notices.warn_undeclared(self.cls, unused)
         return entries
 
     def lower_fields(self, value: Any, purpose: Purpose) -> Any:
@@ -194,7 +189,7 @@ class RecordCodec(Codec):
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
         if purpose.is_strict or purpose.is_call:
-            self._check_whole(value, len(data), purpose)
+            self._check_whole(value, purpose)
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default
@@ -221,9 +216,7 @@ class RecordCodec(Codec):
         except ValidationError as error:
             raise inside(error, f".{self._slots[at].shown_name}") from None
         if purpose.is_strict or purpose.is_call:
-            self._check_whole(value, len(items), purpose)
-        if self.has_extras:
-            self.lower_extras(value, {}, purpose)  # for its warnings
+            self._check_whole(value, purpose)
         return True
 
     def _regular_items(self, value: Any, purpose: Purpose) -> list[Any] | None:
@@ -264,22 +257,18 @@ class RecordCodec(Codec):
         record = fields if self._rebuild is None else self._rebuild(fields)
         return self.lift_extras(record, {}) if self.has_extras else record
 
-    def _check_whole(self, value: Any, field_count: int, purpose: Purpose) -> None:
-        """Refuse a record that would come back changed, or warn about what is left behind."""
+    def _check_whole(self, value: Any, purpose: Purpose) -> None:
+        """Refuse a record that would come back changed."""
         if purpose.is_strict:
             for check in self.checks:
                 check(value)
         if self._is_model and value.__pydantic_extra__ and not purpose.is_legacy:
             self.check_extras(value.__pydantic_extra__)
-        if self._class is dict and len(value) > field_count:
-            notices.warn_undeclared(self.cls, value.keys() - self._blank.keys())
-        elif self._is_open and len(value.__dict__) > len(self._slots):
-            notices.warn_undeclared(self.cls, records.own_attributes(value) - self._blank.keys())
 
     def check_extras(self, extras: dict[str, Any]) -> None:
         """Raise TypeError for a model's extra field that would be lost, or overwrite a real one."""
         for name in extras:
-            if not self._takes_any_field:
+            if not self.takes_any_field:
                 raise TypeError(f'{self.cls.__name__} needs extra="allow" to keep {name!r}')
             if name in self._known or name in self._blank:
                 raise TypeError(f"this {self.cls.__name__} has {name!r} twice, once as an extra")
@@ -331,8 +320,10 @@ class RecordCodec(Codec):
         if self.is_array:
             count = len(self.tag) + len(self._slots)
             return dict(enumerate(data[count:], count))
-        if self._takes_any_field:
-            return {}
+        return {} if self.takes_any_field else self.undeclared_in(data)
+
+    def undeclared_in(self, data: dict[str, Any]) -> dict[Any, Any]:
+        """The same for data with names, including the extra fields of a model that allows any."""
         return {name: item for name, item in data.items() if name not in self._known}
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
@@ -408,7 +399,7 @@ class RecordCodec(Codec):
             if value is not items[at] or fields is not entries:
                 fields[slot.name] = value
             known += 1
-        if len(data) > known and purpose.takes_notes and not self._takes_any_field:
+        if len(data) > known and purpose.takes_notes and not self.takes_any_field:
             purpose.has_unknown |= len(data) > known + (TAG in entries) + (GIVEN in entries)
         return fields
 

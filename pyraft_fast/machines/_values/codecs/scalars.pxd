@@ -8,7 +8,7 @@ cdef object UTC, datetime, Decimal
 
 
 cdef class Scalar(Codec):
-    cdef readonly object hint, infos, place
+    cdef readonly object hint, infos
     cdef readonly bint hides_bools
     cdef dict _members
     cdef set _classes, _unspelled, _readable_zones
@@ -16,18 +16,14 @@ cdef class Scalar(Codec):
     cdef object _first, _verbatim, _decode, _decode_strictly
 
     cdef _lower_undeclared(self, value, Purpose purpose)
-    cdef bint _becomes_float(self, value) except -1
     cdef _spelled(self, value, Purpose purpose)
     cdef _spelled_datetime(self, value, Purpose purpose)
-    cdef _check_readable(self, value, data, Purpose purpose)
+    cdef _check_readable(self, data, Purpose purpose)
     cdef _check_zone(self, value, data, Purpose purpose)
     cdef _lift_text(self, str text, Purpose purpose)
 
 
 @cython.final
 cdef class Anything(Scalar):
-    cdef readonly bint warns
-
     cdef lower_part(self, value, Purpose purpose)
     cpdef lower_parts(self, value, Purpose purpose)
-    cdef _warn_unless_plain(self, value, Purpose purpose)

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import inspect as kinds
 
 from pyraft_fast._native._msgpack import Reader, Writer, is_decimal
-from pyraft_fast.machines._values import leaves, models, notices
+from pyraft_fast.machines._values import leaves, models
 from pyraft_fast.machines._values.codecs.base import (
     LISTED,
     Codec,
@@ -33,7 +33,6 @@ from pyraft_fast.machines._values.purpose import (
 
 DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"
 UTC: Final = timezone.utc
-EXACT_INT_MAX: Final = 2**53  # up to here, a float equals every int
 BUFFERS: Final = (bytearray, memoryview)
 CLASSES: Final = {
     kinds.NoneType: type(None), kinds.BoolType: bool, kinds.IntType: int, kinds.FloatType: float,
@@ -62,9 +61,9 @@ def _alternatives_of(hint: Any) -> list[Any]:
 class Scalar(Codec):
     """A type without parts, or a union of such types. msgspec converts between their forms."""
 
-    def __init__(self, hint: Any, place: notices.Place = notices.UNNAMED) -> None:
+    def __init__(self, hint: Any) -> None:
         Codec.__init__(self)
-        self.hint, self.place = hint, place
+        self.hint = hint
         self.infos = _alternatives_of(hint)
         self._members: dict[Any, Any] = {}  # of enums and literals, by their data
         classes: set[Any] = set()
@@ -133,8 +132,6 @@ class Scalar(Codec):
         """Lower a value whose class the type does not name."""
         kind = type(value)
         if kind is int and self.hint is float:
-            if purpose.warns and abs(value) > EXACT_INT_MAX:
-                notices.warn_if_rounded(self.place, value)
             return value + 0.0 if purpose.is_key else value
         if (kind is str or kind is int) and value in self._members:
             return value
@@ -150,18 +147,8 @@ class Scalar(Codec):
         else:
             data = self._spelled(value, purpose)
         if purpose.is_strict:
-            self._check_readable(value, data, purpose)
-        if purpose.warns and self._becomes_float(value):
-            notices.warn_if_rounded(self.place, value)
+            self._check_readable(data, purpose)
         return plain(data) if purpose.is_local else data
-
-    def _becomes_float(self, value: Any) -> bool:
-        """Whether a value of an undeclared class is a number that is read as a float."""
-        if float not in self._classes:
-            return False
-        if type(value) is int:
-            return True
-        return type(value) is Decimal and str not in self._classes
 
     def _spelled(self, value: Any, purpose: Purpose) -> Any:
         """The data of a float, time or decimal. Other values are their own data."""
@@ -191,18 +178,16 @@ class Scalar(Codec):
         if value.tzinfo is UTC or datetime not in self._classes:
             return value
         if value.tzinfo is not None:
-            return leaves.lower_datetime(value, purpose, self.place)
+            return leaves.lower_datetime(value, purpose)
         if value.fold and purpose.has_folds and type(value) is datetime:
             return value.isoformat(leaves.FOLDED)
         return value
 
-    def _check_readable(self, value: Any, data: Any, purpose: Purpose) -> None:
+    def _check_readable(self, data: Any, purpose: Purpose) -> None:
         """Raise ValidationError or TypeError unless the data of a value fit this type."""
         back = self.lift(decode(encode(data)), purpose)
         if type(back) is Decimal and back.is_nan():  # from a float or a text
             raise TypeError(DECIMAL_NAN)
-        if type(back) is str and not isinstance(value, str) and purpose.warns:
-            notices.warn_as_text(self.place, type(value).__name__)
 
     def fits(self, value: Any) -> bool:
         if self.is_foreign:
@@ -247,11 +232,10 @@ class Scalar(Codec):
 
 
 class Anything(Scalar):
-    """Any. It holds plain data, and with `warns`, says so when it gets anything else."""
+    """Any. It holds plain data."""
 
-    def __init__(self, place: notices.Place, warns: bool = True) -> None:
-        Scalar.__init__(self, Any, place)
-        self.warns = warns
+    def __init__(self) -> None:
+        Scalar.__init__(self, Any)
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         data = self.lower_part(value, purpose)
@@ -266,7 +250,6 @@ class Anything(Scalar):
             return value
         if not (kind is dict or kind is list or kind is float or purpose.is_legacy):
             value = leaves.standard(value)
-            self._warn_unless_plain(value, purpose)
         if isinstance(value, LISTED) or isinstance(value, abc.Mapping):  # noqa: SIM101
             return descend(self.lower_parts, value, purpose)
         if kind in BUFFERS:
@@ -286,21 +269,8 @@ class Anything(Scalar):
             name = key
             if type(key) is not str and type(key) is not int and not purpose.is_legacy:
                 name = leaves.standard(key)
-                if type(name) is not tuple:  # as a key, it stays one
-                    self._warn_unless_plain(name, purpose)
             data[name] = self.lower_part(item, purpose)
         return data
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         return data
-
-    def _warn_unless_plain(self, value: Any, purpose: Purpose) -> None:
-        if not (self.warns and (purpose.warns or purpose.is_returned)) or value is None:
-            return
-        if purpose.is_returned and type(value) is tuple:  # `return a, b` is unpacked all the same
-            return
-        if isinstance(value, datetime) and value.tzinfo is not None and purpose.is_stored:
-            if leaves.has_named_zone(value):  # msgpack has a type for the instant alone
-                notices.warn_zone_lost(self.place, "declare datetime in place of Any")
-        elif not isinstance(value, (str, int, float, bytes, *BUFFERS, list, abc.Mapping)):
-            notices.warn_as_plain(self.place, type(value).__name__, "Any")

@@ -23,8 +23,8 @@ from pydantic import BaseModel, Field, SecretStr, create_model
 from pydantic_core import core_schema
 from typing_extensions import NotRequired, Self, TypedDict
 
+from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.plain import encode
 from tests.unit.machines.values.ways import answered, form_of, model, sent, stored
 
@@ -86,7 +86,7 @@ def test_a_subclass_with_data_of_its_own_is_refused(base: type) -> None:
 @pytest.mark.parametrize(("kind", "value"), [(Address, {"city": "Oslo"}), (Tax, Tax.FULL)])
 def test_earlier_levels_store_nothing_that_their_release_cannot_read(kind, value) -> None:
     with pytest.raises(ValidationError):
-        form_of(kind).keep_legacy(value)
+        former_type(form_of(kind)).keep_legacy(value)
 
 
 def test_a_redis_client_passes_an_init_var() -> None:
@@ -132,25 +132,21 @@ ANN = User(token="abc", credit=5)
 
 
 @pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize(
-    ("kind", "value"),
-    [
-        (Iterable[User], [ANN]), (Iterable[SecretStr], [ANN.token]), (Salted, Salted("a")),
-        (OrderedDict[str, User], OrderedDict(a=ANN)), (OrderedDict[str, User], {"a": ANN}),
-        (ROUNDED, Weight(1.5)),
-    ],
-)  # fmt: skip
+@pytest.mark.parametrize(("kind", "value"), [(Salted, Salted("a")), (ROUNDED, Weight(1.5))])
 def test_a_value_that_pydantic_would_change_is_refused(way: Any, kind: Any, value: Any) -> None:
-    # pydantic 2.10 cannot write a secret inside an Iterable at all.
-    with pytest.raises(TypeError, match=r"would come back as|Unable to serialize .*SecretStr"):
+    with pytest.raises(TypeError, match="would come back as"):
         way(kind, value)
 
 
-def test_such_a_type_is_reported_with_advice_that_works(caplog) -> None:
-    notices.warn_as_json.cache_clear()
-    form_of(Iterable[User])
-    assert "declare a list or a dict" in caplog.text
-    assert [way(list[User], [ANN]) for way in WAYS] == [[ANN]] * 3
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (Iterable[User], [ANN]), (Iterable[SecretStr], [ANN.token]),
+        (OrderedDict[str, User], OrderedDict(a=ANN)), (OrderedDict[str, User], {"a": ANN}),
+    ],
+)  # fmt: skip
+def test_any_container_keeps_secrets_and_excluded_fields(kind: Any, value: Any) -> None:
+    assert [way(kind, value) for way in WAYS] == [value] * 3
 
 
 @pytest.mark.parametrize("kind", [Iterable[Any], Iterable[str], Iterable[str] | None])
@@ -169,7 +165,7 @@ def test_a_value_that_becomes_plain_data_is_reported(caplog, kind: Any, value: A
     stored(kind, [1, 2])
     assert not caplog.text
     stored(kind, value)
-    assert "comes back as plain data" in caplog.text
+    assert "declare its own type" in caplog.text
 
 
 def test_a_private_attribute_that_is_not_stored_is_reported(caplog) -> None:

@@ -1,4 +1,4 @@
-"""Records inside a type that only pydantic knows keep the fields of other releases."""
+"""Records that were stored or sent as pydantic's JSON keep the fields of other releases."""
 
 import json
 from collections import OrderedDict
@@ -11,6 +11,7 @@ from pydantic import BaseModel, Field, RootModel, create_model, model_validator
 from typing_extensions import NotRequired, TypedDict
 
 from pyraft_fast import write
+from pyraft_fast._commands.state.rules import OWN_CODECS
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
@@ -37,8 +38,8 @@ RECORDS = {
 }
 
 
-def release(kind, before=None):
-    bench = Bench(machine({"t": dict[str, kind]}), before=before)
+def release(kind, before=None, level=OWN_CODECS - 1):
+    bench = Bench(machine({"t": dict[str, kind]}), before=before, level=level)
     return bench if before else bench.migrate()
 
 
@@ -47,9 +48,10 @@ def fields(record):
 
 
 @pytest.mark.parametrize("record", RECORDS)
-def test_unknown_fields_stay_with_their_record(record):
+@pytest.mark.parametrize("levels", [(8, 8), (8, 9), (9, 9)])
+def test_unknown_fields_stay_with_their_record(record, levels):
     old, new = RECORDS[record]
-    first = release(OrderedDict[str, new])
+    first = release(OrderedDict[str, new], level=levels[0])
     steps = OrderedDict(a=new(name="a", owner="ann"), b=new(name="b", owner="bob"))
     first(lambda m: m.t.update(run=steps))
 
@@ -59,9 +61,9 @@ def test_unknown_fields_stay_with_their_record(record):
         steps["copy"] = deepcopy(steps["b"])
         steps["moved"], steps["b"] = steps["b"], old(name="fresh")
 
-    second = release(OrderedDict[str, old], first)
+    second = release(OrderedDict[str, old], first, levels[1])
     second(change)
-    assert release(OrderedDict[str, new], second)(lambda m: m.t["run"]) == {
+    assert release(OrderedDict[str, new], second, levels[1])(lambda m: m.t["run"]) == {
         "a": new(name="changed", owner="ann"),
         "b": new(name="fresh"),
         "copy": new(name="b", owner="bob"),
@@ -132,4 +134,5 @@ def test_a_newer_callers_field_is_stored_by_older_code(as_word):
     kind = machine({"t": dict[str, OrderedDict[str, Old]]}, {"put": write(put)})
     with Cluster(kind, nodes=1) as cluster:
         cluster.command("m.put@1", as_word(steps))
-        assert decode(cluster.leader.node.store.databases.enter("m.t").data["run"]) == steps
+        stored = cluster.leader.node.store.databases.enter("m.t").data["run"]
+        assert decode(stored) == ["@exact", steps]

@@ -187,7 +187,7 @@ def test_the_log_names_a_key_that_a_typed_dict_does_not_store(caplog) -> None:
     run(lambda m: m.t.update({1: {"item": "pen"}}))
     assert "does not declare" not in caplog.text
     run(lambda m: m.t[1].update(paid=True))
-    assert "Line does not declare 'paid'" in caplog.text
+    assert "M.t: its type does not declare 'paid'" in caplog.text
 
 
 def test_commands_whose_names_differ_only_in_case_are_refused() -> None:

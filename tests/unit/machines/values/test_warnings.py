@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Iterable, Sequence
 from dataclasses import make_dataclass
 from datetime import datetime, timedelta, timezone, tzinfo
@@ -60,10 +60,9 @@ OFFSET = at(timezone(timedelta(hours=1)))
         (datetime, at(Seasonal()), "use zoneinfo.ZoneInfo"),
         (list[datetime | None], [at(Seasonal())], "use zoneinfo.ZoneInfo"),
         (Any, {"due": BERLIN}, "declare datetime"),
-        (OrderedDict[str, datetime], OrderedDict(due=BERLIN), "declare a list or a dict"),
-        (Iterable[tuple[int, datetime]], [(1, BERLIN)], "declare a list or a dict"),
+        (Any, OFFSET, "declare datetime"),
         (Moment, BERLIN, "declare datetime itself"),
-        (OrderedDict[str, Step], OrderedDict(first=Step()), "Keep records in a list or a dict"),
+        (dict[str, int], Counter(a=1), "declare its own type"),
         (Any, {Decimal(1): 1}, "declare its own type"),
         (Sequence[int], (1, 2), "declare its own type"),
         (float, 2**53 + 1, "declare int"),
@@ -94,8 +93,9 @@ def test_a_changed_argument_is_reported(caplog, kind: Any, value: Any) -> None:
 @pytest.mark.parametrize(
     ("kind", "value"),
     [
-        (datetime, BERLIN), (datetime, OFFSET), (Any, OFFSET), (Any, at(ZoneInfo("UTC"))),
-        (OrderedDict[str, datetime], OrderedDict(due=OFFSET)), (Any, {(1, 2): 1, None: 2}),
+        (datetime, BERLIN), (datetime, OFFSET), (Any, at(ZoneInfo("UTC"))),
+        (OrderedDict[str, datetime], OrderedDict(due=BERLIN)), (Any, {(1, 2): 1, None: 2}),
+        (Iterable[tuple[int, datetime]], [(1, BERLIN)]), (OrderedDict[str, Step], {"a": Step()}),
         (float, 2**53), (list[float], [2**60]), (float, Decimal("0.5")),
         (list[float] | list[int], [2**53 + 1]), (HttpUrl, URL),
     ],

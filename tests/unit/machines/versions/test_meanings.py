@@ -16,7 +16,6 @@ from pyraft_fast import Index, Machine, Table, Timer, Timers, converts, read, wr
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._values.notices import warn_as_text
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
@@ -225,9 +224,8 @@ def test_an_async_method_under_a_decorator_does_not_count_as_done() -> None:
 
 
 def test_a_value_that_becomes_text_is_logged(caplog) -> None:
-    warn_as_text.cache_clear()
     assert holding(int | str, Decimal(5))(lambda m: m.t["a"]) == "5"
-    assert "a Decimal is stored where str is declared" in caplog.text
+    assert "a Decimal comes back as text" in caplog.text
 
 
 def test_a_converter_must_take_or_drop_the_data_of_a_removed_field() -> None:
@@ -563,7 +561,6 @@ def test_a_converter_of_timers_passes_on_a_union_whose_members_look_alike(caplog
     def step(old: Timer) -> Timer:
         return replace(old)
 
-    warn_as_text.cache_clear()
     with Cluster(first := timed(kind), nodes=1) as cluster:
         cluster[first].plan(value)
         second = timed(kind, {"step": converts("timers")(step)}, version=2, earlier=[first])

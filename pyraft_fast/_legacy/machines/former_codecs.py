@@ -1,0 +1,94 @@
+"""The codecs of release 0.8, which store all values below level 9.
+
+It leaves whatever msgspec does not know to pydantic, including containers and quoted names.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from enum import Enum
+from functools import partial
+from typing import Any, get_args, get_origin
+
+import msgspec
+
+from pyraft_fast._legacy.machines.hooks import CopyingModel, rebuild_derived
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._classes.shape import Shape
+from pyraft_fast.machines._values import models, records
+from pyraft_fast.machines._values.codecs import Codec, Scalar
+from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.hints import Resolved, is_alias, unwrapped
+from pyraft_fast.machines._values.hooks import rebuilder
+from pyraft_fast.machines._values.leaves import real_class
+from pyraft_fast.machines._values.tree import TreeBuilder
+from pyraft_fast.machines._values.value_type import ValueType
+
+
+class FormerBuilder(TreeBuilder):
+    """See the base class for what its methods mean."""
+
+    model_codec = CopyingModel
+
+    def resolve(self, hint: Any) -> Resolved:
+        origin, args = get_origin(hint) or hint, get_args(hint)
+        if is_alias(origin):
+            if origin.__name__ == "JsonValue":
+                return Resolved(Any, ())
+            return self.resolve(origin.__value__[args] if args else origin.__value__)
+        inner = unwrapped(hint)
+        return Resolved(real_class(hint), ()) if inner is hint else self.resolve(inner)
+
+    def link_to(self, resolved: Resolved) -> None:
+        return None
+
+    def build_other(self, hint: Any) -> Codec:
+        return self._or_foreign(hint, partial(Scalar, hint))
+
+    def revised(self, hint: Any, own: Codec, former: Foreign | None) -> Codec:
+        return former or own
+
+    def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
+        is_special = models.is_model(cls) or issubclass(cls, (msgspec.Struct, Enum, dict, tuple))
+        if is_special or not records.has_hook(cls):
+            return rebuilder(cls)
+        return partial(rebuild_derived, cls, records.post_init_of(cls))
+
+    def stored_tags(self, names: list[str]) -> list[str]:
+        return names
+
+
+def former_type(form: ValueType) -> ValueType:
+    """A type with those codecs. If that release cannot even start with it, it keeps its own."""
+    if form.former is None:
+        try:
+            former = ValueType(*form.declaration, new_builder=FormerBuilder)
+        except ConfigError:
+            former = form
+        former.traits.dropped = form.traits.dropped
+        former.readback = form.readback
+        form.former = former
+    return form.former
+
+
+def former_shape(shape: Shape) -> Shape:
+    """A class with those codecs for all its types."""
+    fields = {name: former_type(form) for name, form in shape.fields.items()}
+    defaults = dict(shape.defaults)
+    for name, stored in shape.defaults.items():
+        if fields[name] is not shape.fields[name]:
+            with suppress(msgspec.ValidationError, TypeError):  # that release would not start
+                defaults[name] = fields[name].keep(shape.fields[name].fetch(stored))
+    return shape._replace(
+        tables={
+            name: (former_type(keys), former_type(values))
+            for name, (keys, values) in shape.tables.items()
+        },
+        fields=fields,
+        defaults=defaults,
+        methods={name: method.with_forms(former_type) for name, method in shape.methods.items()},
+        steps={
+            name: step._replace(old=former_type(step.old)) for name, step in shape.steps.items()
+        },
+    )

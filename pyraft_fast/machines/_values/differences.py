@@ -1,0 +1,277 @@
+"""Compares a value with what comes back for it, by classes and by all attributes.
+
+`==` is not enough. It takes a Counter for a dict and True for 1, and overlooks time zones and
+attributes that are not fields. But a value may become its declared type if that loses nothing:
+1 may come back as 1.0, and a dict as the dataclass with the same fields.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Set
+from datetime import datetime
+from enum import Enum, auto
+from functools import lru_cache
+from types import ModuleType
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from msgspec import UNSET
+
+from pyraft_fast.machines._values import leaves, models, records
+from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
+from pyraft_fast.machines._values.equality import is_comparable, is_same
+from pyraft_fast.machines._values.table import Table
+
+ATOMS: Final = frozenset({str, int, bool, bytes, type(None)})
+SEQUENCES: Final = (list, tuple, deque)
+ABSENT: Final = object()
+# What Python and pydantic keep in an instance for themselves.
+BOOKKEEPING: Final = ("__dict__", "__weakref__", "__orig_class__", "__pydantic_", "_attrs_")
+
+# The class and the name of the innermost field around a part, if there is one.
+Owner: TypeAlias = tuple[type, str] | None
+
+
+class Change(Enum):
+    """What has happened to a part of a value."""
+
+    CLASS = auto()
+    VALUE = auto()
+    ZONE = auto()
+    KEY = auto()  # a dict has lost it
+    ATTRIBUTE = auto()  # it is no field, and is lost or reset
+    FIELDS_SET = auto()  # of a pydantic model
+
+
+class Difference(NamedTuple):
+    """One part that has changed. `given` or `back` may be ABSENT."""
+
+    change: Change
+    owner: Owner
+    given: Any
+    back: Any
+
+
+class Comparison:
+    """Collects the differences between two values, and the attributes of the first one's records.
+
+    With `counts_set`, models must also agree on which of their fields are set.
+    """
+
+    def __init__(self, given: Any, back: Any, counts_set: bool = False) -> None:
+        self.differences: list[Difference] = []
+        self.attributes: dict[Owner, list[Any]] = {}  # those that are not fields
+        self._counts_set = counts_set
+        self._seen: dict[int, Any] = {}  # by id
+        self._fields: dict[int, Any] = {}  # the objects in fields, once all of them are compared
+        self._undeclared: list[Difference] = []
+        self._compare(given, back, None)
+        self._fields = self._seen
+        for attribute in self._undeclared:
+            self.attributes.setdefault(attribute.owner, []).append(attribute.given)
+            if not self.matches(attribute.given, attribute.back):
+                self.differences.append(attribute)
+
+    def matches(self, given: Any, other: Any) -> bool:
+        """Whether an attribute is like another, apart from what it shares with the fields."""
+        before = self.differences, self._undeclared
+        self.differences, self._undeclared, self._seen = [], [], {}
+        self._compare(given, other, None)
+        is_alike = not self.differences
+        self.differences, self._undeclared = before
+        return is_alike
+
+    def _note(self, change: Change, owner: Owner, given: Any, back: Any) -> None:
+        self.differences.append(Difference(change, owner, given, back))
+
+    def _compare(self, given: Any, back: Any, owner: Owner) -> None:
+        kind: Any = type(given)
+        if given is back or id(given) in self._fields:
+            return
+        if type(given) is not type(back):
+            self._compare_converted(given, back, owner)
+        elif kind in ATOMS:
+            if given != back:
+                self._note(Change.VALUE, owner, given, back)
+        elif records.attribute_fields(kind) is not None:
+            self._compare_records(given, back)
+        elif isinstance(given, Mapping):
+            self._compare_entries(given, back, owner)
+        elif isinstance(given, (*SEQUENCES, set, frozenset)):
+            self._compare_items(given, back, owner)
+        else:
+            self._compare_leaves(given, back, owner)
+
+    def _is_new(self, given: Any) -> bool:
+        """Whether an object with parts comes for the first time. Attributes may form cycles."""
+        is_new = id(given) not in self._seen
+        self._seen[id(given)] = given
+        return is_new
+
+    def _compare_converted(self, given: Any, back: Any, owner: Owner) -> None:
+        """Compare values of different classes."""
+        if isinstance(given, Table | TableKeys | TableValues):  # walking it again could fetch items
+            return
+        if isinstance(given, Enum) and isinstance(back, Enum):  # an earlier version's member
+            return
+        if isinstance(back, Iterator):  # it is declared as one
+            return
+        has_parts = isinstance(given, (dict, *SEQUENCES)) or models.is_record(type(given))
+        if has_parts and models.is_record(type(back)):
+            self._compare_with_record(given, back)
+        elif isinstance(given, Mapping) and isinstance(back, Mapping):
+            if not isinstance(back, type(given)):
+                self._note(Change.CLASS, owner, given, back)
+            self._compare_entries(given, back, owner)
+        elif isinstance(given, SEQUENCES) and isinstance(back, SEQUENCES):
+            if type(given) is not list:
+                self._note(Change.CLASS, owner, given, back)
+            self._compare_items(given, back, owner)
+        elif _is_equivalent(leaves.standard(given), back):
+            self._compare_zones(given, back, owner)
+        else:
+            self._note(Change.CLASS, owner, given, back)
+
+    def _compare_with_record(self, given: Any, record: Any) -> None:
+        """Compare a dict, a tuple or another class's instance with the record that it became."""
+        cls = type(record)
+        fields = [*records.slots_of(cls)]
+        if isinstance(given, SEQUENCES):
+            names = [field.name for field in fields]
+            entries = {
+                names[at] if at < len(names) else f"[{at}]": it for at, it in enumerate(given)
+            }
+        else:
+            entries = records.fields_in(given)
+        own = {field.stored_name: field.name for field in fields}
+        own |= {alias: name for name, alias in models.aliases_of(cls).items()}
+        own |= records.stated_names(cls)
+        tags = "@type", getattr(getattr(cls, "__struct_config__", None), "tag_field", None)
+        for key, item in entries.items():
+            name = str(key) if hasattr(record, str(key)) else own.get(key)
+            if name is not None:
+                self._compare(item, getattr(record, name, ABSENT), (cls, name))
+            elif key not in tags:
+                self._note(Change.ATTRIBUTE, (cls, key), item, ABSENT)
+
+    def _compare_records(self, given: Any, back: Any) -> None:
+        cls: Any = type(given)
+        # Our own records, such as `Timer`, are meant to hold plain data.
+        if not self._is_new(given) or cls.__module__.startswith("pyraft_fast."):
+            return
+        is_model = models.is_model(cls)
+        for name in records.attribute_fields(cls) or ():
+            # Asking a model for a deprecated field would warn.
+            item = vars(given).get(name, UNSET) if is_model else getattr(given, name, UNSET)
+            if item is not UNSET:  # or else it gets its default
+                other = vars(back).get(name, UNSET) if is_model else getattr(back, name, UNSET)
+                self._compare(item, other, (cls, name))
+        if is_model:
+            self._compare(given.model_extra or {}, back.model_extra or {}, (cls, "model_extra"))
+            if self._counts_set and given.model_fields_set != back.model_fields_set:
+                self._note(Change.FIELDS_SET, (cls, "model_fields_set"), given, back)
+        ours, theirs = _attributes(given), _attributes(back)
+        for name in ours | theirs:
+            pair = ours.get(name, ABSENT), theirs.get(name, ABSENT)
+            self._undeclared.append(Difference(Change.ATTRIBUTE, (cls, name), *pair))
+
+    def _compare_entries(self, given: Mapping[Any, Any], back: Any, owner: Owner) -> None:
+        if not self._is_new(given):
+            return
+        if len(given) == len(back) and given.keys() != back.keys():
+            self._compare_items([*given.items()], [*back.items()], owner)
+            return
+        if self._fields and len(back) > len(given):  # in a field, those are defaults
+            self._note(Change.VALUE, owner, given, back)
+        for key, item in given.items():
+            if key in back:
+                self._compare(item, back[key], owner)
+            else:
+                self._note(Change.KEY, owner, key, ABSENT)
+
+    def _compare_items(self, given: Any, back: Any, owner: Owner) -> None:
+        if not self._is_new(given):
+            return
+        if len(given) != len(back):
+            self._note(Change.VALUE, owner, given, back)
+            return
+        for item, other in _pairs(given, back):
+            self._compare(item, other, owner)
+
+    def _compare_leaves(self, given: Any, back: Any, owner: Owner) -> None:
+        if isinstance(given, datetime) and given.utcoffset() is not None:
+            # In the hour that a zone repeats, times of two zones are never equal.
+            is_equal = back.utcoffset() is not None and not given - back
+        elif isinstance(given, Enum | type | ModuleType):
+            is_equal = False
+        elif inspect.isroutine(given) or isinstance(given, Iterator):
+            is_equal = True  # nothing can tell
+        elif is_comparable(given):
+            is_equal = is_same(given, back)
+        else:
+            if self._is_new(given):
+                self._compare_entries(_attributes(given), _attributes(back), owner)
+            return
+        if is_equal:
+            self._compare_zones(given, back, owner)
+        else:
+            self._note(Change.VALUE, owner, given, back)
+
+    def _compare_zones(self, given: Any, back: Any, owner: Owner) -> None:
+        if not (isinstance(given, datetime) and isinstance(back, datetime)):
+            return
+        has_lost_name = leaves.has_named_zone(given) and not leaves.has_named_zone(back)
+        if has_lost_name or given.utcoffset() != back.utcoffset():
+            self._note(Change.ZONE, owner, given, back)
+
+
+def _is_equivalent(given: Any, back: Any) -> bool:
+    """Whether leaves of different classes are equal, like 1 and 1.0, or a member and its value."""
+    if (type(given) is bool) != (type(back) is bool):
+        return False
+    if isinstance(back, Enum):
+        back = back.value
+    return (given == back) is True or ((given != given) is True and (back != back) is True)
+
+
+def _pairs(given: Any, back: Any) -> Iterable[tuple[Any, Any]]:
+    """The items of two containers of the same length, each with its counterpart."""
+    if not isinstance(given, Set):
+        return zip(given, back, strict=True)
+    members = {item: item for item in back}
+    pairs = [(item, members.pop(item)) for item in given if item in back]
+    changed = sorted((item for item in given if item not in back), key=str)
+    return [*pairs, *zip(changed, sorted(members, key=str), strict=True)]
+
+
+def _attributes(value: Any) -> dict[str, Any]:
+    """What an instance holds besides its fields, its caches and the constants of its class."""
+    cls: Any = type(value)
+    fields = records.attribute_fields(cls) or ()
+    found = {name: getattr(value, name) for name in _other_slots(cls) if hasattr(value, name)}
+    for name, item in getattr(value, "__dict__", {}).items():
+        if name in fields or name.startswith(BOOKKEEPING):
+            continue
+        shared = inspect.getattr_static(cls, name, ABSENT)
+        is_cached = hasattr(shared, "__get__") and not inspect.isfunction(shared)
+        if not is_cached and shared is not item:
+            found[name] = item
+    if models.is_model(cls):
+        found.update(models.private_of(value))
+    return found
+
+
+@lru_cache(maxsize=4096)
+def _other_slots(cls: Any) -> list[str]:
+    if hasattr(cls, "__attrs_attrs__"):  # there they hold cached properties
+        return []
+    fields = records.attribute_fields(cls) or ()
+    return [
+        name
+        for base in cls.__mro__
+        for name, member in vars(base).items()
+        if inspect.ismemberdescriptor(member)
+        and name not in fields
+        and not name.startswith(BOOKKEEPING)
+    ]

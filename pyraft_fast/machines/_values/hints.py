@@ -1,0 +1,178 @@
+"""Reads annotations: quoted names, aliases, type variables and qualifiers.
+
+Pythons differ in how much of this they do. 3.11 resolves the name in `list["Comment"]`, and 3.10
+leaves it as text. What comes out of `resolve` is the same on all of them.
+"""
+
+from __future__ import annotations
+
+import sys
+import types
+import typing
+from collections import ChainMap
+from collections.abc import Iterator
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    ForwardRef,
+    Literal,
+    NamedTuple,
+    TypeAlias,
+    TypeVar,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+
+from pyraft_fast.machines._values.leaves import real_class
+
+# The classes, functions and aliases in whose modules a name is looked up, nearest first.
+Scope: TypeAlias = tuple[Any, ...]
+UNIONS: Final = (typing.Union, types.UnionType)
+QUALIFIERS: Final = ("Final", "Required", "NotRequired", "ReadOnly")
+COMPARED_DEPTH_MAX: Final = 24  # two aliases that contain themselves could be compared forever
+
+
+class Resolved(NamedTuple):
+    """An annotation whose outermost part is a type, and the scope of the names inside it."""
+
+    hint: Any
+    scope: Scope
+    was_text: bool = False
+    was_generic_alias: bool = False
+
+
+def resolve(hint: Any, scope: Scope = ()) -> Resolved:
+    """Follow an annotation to the type that it stands for. An undefined name stays as it is."""
+    origin = get_origin(hint) or hint
+    if isinstance(hint, str | ForwardRef):
+        named = _evaluated(hint, scope)
+        if not isinstance(named, str | ForwardRef):
+            return resolve(named, scope)._replace(was_text=True)
+    elif is_alias(origin):
+        return _expanded(origin, get_args(hint), (origin, *scope))
+    elif (inner := unwrapped(hint)) is not hint:
+        return resolve(inner, scope)
+    return Resolved(real_class(hint), scope)
+
+
+def underlying(hint: Any) -> Any:
+    """The type that a type variable, a NewType, an alias or a qualifier stands for."""
+    return resolve(hint).hint
+
+
+def is_alias(hint: Any) -> bool:
+    """Whether this comes from a `type` statement, or from its backport."""
+    return type(hint).__name__ == "TypeAliasType"
+
+
+def unwrapped(hint: Any) -> Any:
+    """The type inside a type variable, a NewType or a qualifier. Others are returned unchanged."""
+    if isinstance(hint, TypeVar):  # data were stored without regard to its default
+        return hint.__bound__ or Any
+    if hasattr(hint, "__supertype__"):
+        return hint.__supertype__
+    if getattr(get_origin(hint), "_name", "") in QUALIFIERS:
+        return get_args(hint)[0]
+    return hint
+
+
+def without_metadata(hint: Any) -> Any:
+    """The type inside an `Annotated`. Others are returned unchanged."""
+    return get_args(hint)[0] if get_origin(hint) is Annotated else hint
+
+
+def _expanded(alias: Any, args: tuple[Any, ...], scope: Scope) -> Resolved:
+    if alias.__name__ == "JsonValue":  # pydantic's, which is plain data
+        return Resolved(Any, scope)
+    value = alias.__value__
+    if not args:
+        return resolve(value, scope)
+    if isinstance(value, str):
+        value = _evaluated(value, scope)
+    variables = alias.__type_params__
+    if variables and all(isinstance(variable, TypeVar) for variable in variables):
+        given = dict(zip(variables, args, strict=False))
+        for variable in variables[len(args) :]:
+            if getattr(variable, "has_default", bool)():
+                given[variable] = _substitute(variable.__default__, given)
+        value = _substitute(value, given)
+    else:  # only Python knows how to spread the arguments over a `*Ts`
+        value = value[args]
+    return resolve(value, scope)._replace(was_generic_alias=True)
+
+
+def _evaluated(text: str | ForwardRef, scope: Scope) -> Any:
+    names: ChainMap[str, Any] = ChainMap()
+    for owner in scope:
+        own = [*getattr(owner, "__type_params__", ())]
+        if not isinstance(owner, types.FunctionType):  # it may be local to a function
+            own.append(owner)
+        names.maps.append({getattr(thing, "__name__", ""): thing for thing in own})
+        names.maps.append(getattr(sys.modules.get(owner.__module__), "__dict__", {}))
+        if isinstance(owner, type):
+            names.maps.append(
+                {name: it for name, it in vars(owner).items() if isinstance(it, type)}
+            )
+    holder: Any = types.SimpleNamespace(__annotations__={"it": text})
+    try:
+        return get_type_hints(holder, {}, dict(names), include_extras=True)["it"]
+    except (NameError, AttributeError, SyntaxError, TypeError):
+        return text
+
+
+def scope_of(cls: type, attribute: str) -> Scope:
+    """The scope of an attribute's annotation, which a base class in another module may declare."""
+    bases = [base for base in cls.__mro__ if attribute in vars(base).get("__annotations__", ())]
+    return *bases[:1], cls
+
+
+def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
+    """Whether two annotations differ at most in which of their names are resolved already."""
+    if one.hint == other.hint:
+        return True
+    origin, other_origin = get_origin(one.hint), get_origin(other.hint)
+    args, other_args = get_args(one.hint), get_args(other.hint)
+    if origin in (None, Literal) or len(args) != len(other_args) or depth == COMPARED_DEPTH_MAX:
+        return False
+    if origin is not other_origin and not (origin in UNIONS and other_origin in UNIONS):
+        return False
+    if origin is Annotated:
+        if repr(args[1:]) != repr(other_args[1:]):  # a `Field` equals only itself
+            return False
+        args = args[:1]
+    return all(
+        is_same_type(resolve(arg, one.scope), resolve(other_arg, other.scope), depth + 1)
+        for arg, other_arg in zip(args, other_args, strict=False)
+    )
+
+
+def bind(hint: Any, owner: Any, name: str) -> Any:
+    """The type of attribute `name` in `owner`, with the type variables that `owner` fills in.
+
+    With `class Prices(Store[Decimal])`, the `dict[str, T]` of Store becomes `dict[str, Decimal]`.
+    """
+    bindings = dict(_bindings_of(owner))
+    for cls in (get_origin(owner) or owner).__mro__:
+        if name in vars(cls).keys() | getattr(cls, "__annotations__", {}).keys():
+            hint = _substitute(hint, bindings.get(cls, {}))
+    return hint
+
+
+def _bindings_of(owner: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
+    cls = get_origin(owner) or owner
+    given = dict(zip(getattr(cls, "__parameters__", ()), get_args(owner), strict=False))
+    yield cls, given
+    for base in vars(cls).get("__orig_bases__", getattr(cls, "__bases__", ())):
+        if getattr(base, "__module__", "") != "typing":
+            yield from _bindings_of(_substitute(base, given))
+
+
+def _substitute(hint: Any, given: dict[Any, Any]) -> Any:
+    if isinstance(hint, TypeVar):
+        return given.get(hint, hint)
+    variables = getattr(hint, "__parameters__", ()) if given and get_origin(hint) else ()
+    return (
+        hint[tuple(given.get(variable, variable) for variable in variables)] if variables else hint
+    )

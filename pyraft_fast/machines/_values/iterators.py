@@ -1,0 +1,54 @@
+"""Reads the iterators in a value once, before any codec sees them.
+
+A union tries several alternatives, and a write may both return a value and store it. Whoever came
+second would find an iterator empty. pydantic even turns a list into one, if a model declares an
+`Iterable`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Any, Final
+
+from pyraft_fast.machines._values import models, records
+
+ITERATED_MAX: Final = 1_000_000  # items of an `Iterable`, which may be endless
+ATOMS: Final = frozenset({str, int, float, bool, bytes, type(None)})
+
+
+def listed(iterable: Iterable[Any]) -> list[Any]:
+    """The items of an iterable. Raises TypeError if there are too many."""
+    items = list(islice(iterable, ITERATED_MAX + 1))
+    if len(items) > ITERATED_MAX:
+        raise TypeError(f"an Iterable may have at most {ITERATED_MAX:,} items")
+    return items
+
+
+def drained(value: Any) -> Any:
+    """A value with lists in place of its iterators.
+
+    Its containers and records are changed in place, or they would be left with empty iterators.
+    """
+    kind: Any = type(value)
+    if kind in ATOMS:
+        return value
+    if isinstance(value, dict | list | deque):
+        for at, item in [*(value.items() if isinstance(value, dict) else enumerate(value))]:
+            if (items := drained(item)) is not item:
+                value[at] = items
+    elif isinstance(value, tuple):
+        parts = [*map(drained, value)]
+        if any(part is not item for part, item in zip(parts, value, strict=True)):
+            return tuple.__new__(kind, parts)
+    elif models.is_model(kind):
+        drained(vars(value))
+    elif (names := records.attribute_fields(kind)) is not None:
+        for name in names:
+            item = getattr(value, name, None)
+            if (items := drained(item)) is not item:
+                records.force_field(value, name, items)
+    elif isinstance(value, Iterator) and not models.is_custom(kind):
+        return drained(listed(value))
+    return value

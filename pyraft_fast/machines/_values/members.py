@@ -1,0 +1,88 @@
+"""The codec of enums and literals whose values are not just texts or just whole numbers."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from enum import Enum
+from typing import Any, get_args
+
+import msgspec
+
+from pyraft_fast.machines._values import notices
+from pyraft_fast.machines._values.foreign import Custom, foreign_or_none
+from pyraft_fast.machines._values.messages import title_of
+from pyraft_fast.machines._values.plain import from_json, plain, to_json
+from pyraft_fast.machines._values.purpose import Purpose
+
+
+class Members(Custom):
+    """A member is stored as the JSON data of its value, such as "0.19" for a Decimal.
+
+    Release 0.8 left these types to pydantic, whose spelling is kept where it differs, as for bytes.
+    Raises TypeError if the members have no such data, or if two have the same.
+    """
+
+    def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
+        super().__init__(cls, place, is_optional)
+        self._former = foreign_or_none(cls, place)
+        self.values: list[Any] = []  # their data, as a schema lists them
+        self.names: dict[str, Any] = {}  # the same, for the members of enums
+        self._by_json: dict[str, Any] = {}
+        self._data: dict[tuple[type, Any], Any] = {}  # with the class, since True equals 1
+        for member in get_args(cls) or cls:
+            self._add(member)
+        if not self.values:
+            raise TypeError(f"{title_of(cls)} has no members")
+
+    def _add(self, member: Any) -> None:
+        own = _data_of(member)
+        written = own if self._former is None else self._former.written(member)
+        for data in own, written:
+            if self._by_json.setdefault(to_json(data), member) is not member:
+                raise TypeError(f"two members of {title_of(self.cls)} look alike once stored")
+        self._data[type(member), member] = written
+        self.values.append(own)
+        if isinstance(member, Enum):
+            self.names[member.name] = own
+
+    def or_none(self) -> Members:
+        return Members(self.cls, self.place, True)
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if value is None and self.is_optional:
+            return None
+        try:
+            data = self._data[type(value), value]
+        except (KeyError, TypeError):
+            return self._lower_other(value, purpose)
+        if data is None and self.is_optional:
+            raise TypeError(f"{value!r} would come back as None")
+        return plain(data)
+
+    def _lower_other(self, value: Any, purpose: Purpose) -> Any:
+        """Lower a member's bare value, or the member of another version of the enum."""
+        for (_, member), data in self._data.items():
+            if not isinstance(member, Enum):
+                continue
+            if member.name == value.name if isinstance(value, Enum) else member.value == value:
+                return plain(data)
+        if self._former is None:
+            raise TypeError(f"{value!r:.100} is not a member of {title_of(self.cls)}")
+        return self._former.lower(value, purpose)
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if data is None and self.is_optional:
+            return None
+        with suppress(KeyError, TypeError):
+            return self._by_json[to_json(data)]
+        if type(data) is str:  # a key, or a Redis client's word
+            with suppress(KeyError, msgspec.DecodeError):
+                return self._by_json[to_json(from_json(data))]
+        if self._former is None:
+            raise msgspec.ValidationError(f"Invalid enum value {data!r:.100}")
+        return self._former.lift(data, purpose)
+
+
+def _data_of(member: Any) -> Any:
+    value = member.value if isinstance(member, Enum) else member
+    return from_json(to_json(msgspec.to_builtins(value, order="deterministic")))

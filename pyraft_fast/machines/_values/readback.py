@@ -1,0 +1,152 @@
+"""Reads a value back right after it was encoded, and warns if it has changed.
+
+It only warns, so it changes nothing that is stored. That allows a node in production to check a
+sample. The test cluster and `dev` check every value. Messages never show a value, which may be a
+secret.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from decimal import Decimal
+from enum import Enum, auto
+from typing import Any, Final
+
+from pyraft_fast._development import is_under_dev
+from pyraft_fast.machines._values import models, notices, records
+from pyraft_fast.machines._values.differences import ABSENT, Change, Comparison, Difference
+
+FIRST_VALUES: Final = 64  # of each declared type, which are all checked
+SAMPLE_STRIDE: Final = 251  # a prime, so that no regular pattern of calls hides one of them
+EARLIER_VALUES_MAX: Final = 1000  # comparisons for telling stale attributes from changed ones
+PLAIN: Final = (list, dict, str, int)
+
+
+class Way(Enum):
+    """Where a value is going."""
+
+    STATE = auto()
+    ARGUMENT = auto()
+    ANSWER = auto()
+
+
+class ReadBack:
+    """Checks the values of one declared type. With `has_iterables`, it promises only items."""
+
+    checks_all = is_under_dev()  # for the whole process
+
+    def __init__(self, place: notices.Place, has_iterables: bool) -> None:
+        self._place = place
+        self._has_iterables = has_iterables
+        self._count = 0
+
+    def next_gap(self) -> int:
+        """How many values to skip after the one that is checked now."""
+        self._count += 1
+        return 0 if self.checks_all or self._count < FIRST_VALUES else SAMPLE_STRIDE - 1
+
+    def check(
+        self, way: Way, value: Any, read: Callable[[Any], Any], encoded: Any, before: Any = None
+    ) -> None:
+        """Compare a value with `read(encoded)`. `before` is the stored form that it came from."""
+        # Whoever reads the value reports it if that fails, and a program's `__eq__` may raise.
+        with suppress(Exception):
+            comparison = Comparison(value, read(encoded), counts_set=way is Way.ARGUMENT)
+            derived = []
+            for difference in comparison.differences:
+                if _is_derived(difference):
+                    derived.append(difference)
+                elif not self._is_expected(way, difference):
+                    self._warn(difference)
+            if derived:
+                earlier = None if before is None else Comparison(read(before), read(before))
+                for difference in _changed_by_program(derived, comparison, earlier):
+                    self._warn(difference)
+
+    def _is_expected(self, way: Way, difference: Difference) -> bool:
+        """Whether the program asks for this conversion by passing or returning such a value."""
+        change, _, given, back = difference
+        if change is not Change.CLASS or way is Way.STATE:
+            return False
+        if type(given) in (str, int) and type(back) is not float:  # as a Redis client writes it
+            return True
+        if type(back) is not list:
+            return way is Way.ANSWER and isinstance(given, Mapping)
+        return self._has_iterables or (way is Way.ANSWER and type(given) is tuple)  # `return a, b`
+
+    def _warn(self, difference: Difference) -> None:
+        change, owner, given, _ = difference
+        if owner and change is Change.ATTRIBUTE and given is not ABSENT:
+            notices.warn_undeclared(*owner)
+        else:
+            place = self._place if owner is None else notices.place_of(*owner)
+            place.warn_once(*_message(difference))
+
+
+def _is_derived(difference: Difference) -> bool:
+    """Whether it concerns an attribute that a hook sets at each load."""
+    change, owner, _, back = difference
+    if change is not Change.ATTRIBUTE or owner is None or back is ABSENT:
+        return False
+    cls, name = owner
+    return records.has_hook(cls) and not (
+        models.is_model(cls) and models.is_initial(cls, name, back)
+    )
+
+
+def _changed_by_program(
+    derived: list[Difference], comparison: Comparison, earlier: Comparison | None
+) -> Iterable[Difference]:
+    """Leave out the attributes that are merely stale, like a `total` after a line was added.
+
+    Those are still as the hook set them at the load. A new record has had no load, so there we
+    report only what the hook starts empty, like a history.
+    """
+    budget = EARLIER_VALUES_MAX
+    for difference in derived:
+        loaded = earlier.attributes.get(difference.owner, []) if earlier else []
+        budget -= len(loaded)
+        if difference.given is ABSENT:
+            continue
+        if not loaded or budget < 0:
+            if not difference.back:
+                yield difference
+        elif not any(comparison.matches(difference.given, other) for other in loaded):
+            yield difference
+
+
+def _message(difference: Difference) -> tuple[Any, ...]:
+    """The format of a warning, and its arguments."""
+    change, _, given, back = difference
+    name = type(given).__name__
+    match change:
+        case Change.ATTRIBUTE:
+            return ("it was deleted, but comes back with its default: make it a field",)
+        case Change.KEY:
+            return "its type does not declare %.100r, so that is not stored", given
+        case Change.ZONE:
+            return (
+                "a datetime loses its time zone, and keeps only its instant: declare datetime "
+                "itself, and use zoneinfo.ZoneInfo(name) as its tzinfo",
+            )
+        case Change.FIELDS_SET:
+            return ("other fields count as set when it arrives: send what model_dump gives",)
+        case Change.VALUE:
+            return "a %s comes back with another value: declare a type that holds all of it", name
+    if type(back) is float and isinstance(given, int | Decimal):
+        return (
+            "a number is rounded, because float is declared: declare %s to keep all its digits",
+            name,
+        )
+    if type(back) in PLAIN:
+        return (
+            "a %s comes back as %s: declare its own type, or convert it first",
+            name,
+            "text" if type(back) is str else f"plain data ({type(back).__name__})",
+        )
+    return (
+        "a %s comes back as the declared %s: convert or validate it first",
+        name,
+        type(back).__name__,
+    )

@@ -1,0 +1,210 @@
+"""The codecs of `Iterable`, `OrderedDict` and `object`, which release 0.8 left to pydantic.
+
+Such a container has two forms. Our own is marked, as in `["@exact", [...]]`, so no reader has to
+guess. Anything else is the former form: pydantic's JSON, with its aliases and serializers.
+
+| where | form |
+| --- | --- |
+| the state | our own; below level 9, `_legacy` puts the former codecs in charge |
+| arguments and answers | the former if it gives the same value, since the peer may run 0.8 |
+| Redis clients and indexes | the former |
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import suppress
+from functools import cached_property
+from typing import Any, Final, get_origin
+
+from msgspec import UNSET, ValidationError
+
+from pyraft_fast.machines._values import models, notices
+from pyraft_fast.machines._values.codecs import (
+    Choice,
+    Codec,
+    ItemsCodec,
+    MapCodec,
+    RecordCodec,
+    TupleCodec,
+)
+from pyraft_fast.machines._values.differences import Comparison
+from pyraft_fast.machines._values.equality import is_same
+from pyraft_fast.machines._values.foreign import Custom, Foreign
+from pyraft_fast.machines._values.iterators import drained, listed
+from pyraft_fast.machines._values.plain import decode, encode, from_json, plain
+from pyraft_fast.machines._values.purpose import ANSWER, INNER_ARGUMENT, RETURN, SHOW, Purpose
+from pyraft_fast.machines._values.rare_codecs import Tagged
+
+EXACT: Final = "@exact"
+ITERABLES: Final = (Iterable, Generator)
+REFUSALS: Final = (ValidationError, TypeError, ValueError)
+
+
+def is_marked(data: Any) -> bool:
+    """Whether data have our own form."""
+    is_pair = isinstance(data, list | tuple) and len(data) == 2
+    return is_pair and data[0] == EXACT and not isinstance(data[1], str)
+
+
+class Revised(Custom):
+    """A type with the codecs of both forms. `former` is None if pydantic has none."""
+
+    def __init__(
+        self,
+        cls: Any,
+        place: notices.Place,
+        own: Codec,
+        former: Foreign | None,
+        is_optional: bool = False,
+    ) -> None:
+        super().__init__(cls, place, is_optional)
+        self._own, self.own, self.former = own, own.bare, former
+        self._origin = get_origin(cls) or cls
+        self.is_iterable = self._origin in ITERABLES
+        self.is_mutable = True
+
+    def or_none(self) -> Revised:
+        return type(self)(self.cls, self.place, self._own, self.former, True)
+
+    def children(self) -> Iterable[Codec]:
+        return (self.own,)
+
+    @cached_property
+    def records(self) -> list[RecordCodec]:
+        """The records inside it. Ask only when the whole graph is built."""
+        return [part for part in self.own.walk(set()) if isinstance(part, RecordCodec)]
+
+    @cached_property
+    def _has_stored(self) -> bool:
+        """Whether a field inside it has a `Stored`, which means nothing to pydantic."""
+        fields = (field for record in self.records for field, _ in record.fields)
+        return any(field.own_name or field.missing is not UNSET for field in fields)
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if value is None and self.is_optional:
+            return None
+        if self.is_iterable and type(value) is not list:
+            value = drained(listed(value))
+        if self._origin is Generator and purpose.is_stored and purpose.warns:
+            notices.warn_used_up(self.place, "Generator")
+        if purpose.is_shown or purpose is ANSWER:
+            if self.former is not None:
+                with suppress(TypeError):  # JSON has no binary data
+                    return self.former.lower(value, purpose)
+            return self._own.lower(value, purpose)
+        return self._lower_exactly(value, purpose)
+
+    def _lower_exactly(self, value: Any, purpose: Purpose) -> Any:
+        if purpose.is_converted and is_marked(value):
+            return EXACT, self._own.lower(value[1], purpose)
+        if self.former is None or purpose.is_stored or purpose.is_local:
+            return EXACT, self._own.lower(value, purpose)
+        return self._lower_for_peer(self.former, value, purpose)
+
+    def _lower_for_peer(self, former: Foreign, value: Any, purpose: Purpose) -> Any:
+        reading = INNER_ARGUMENT if purpose.is_call else RETURN
+        try:
+            own = plain(self._own.lower(value, purpose))
+            expected = self._lift_own(plain(own), reading)
+        except REFUSALS:  # pydantic may take it, as it does a dict for one of several dataclasses
+            return former.lower(value, purpose)
+        for data in self._former_forms(former, value, own, purpose):
+            with suppress(Exception):  # a validator may raise anything
+                back = self._lift_former(former, plain(data), reading)
+                if not (is_marked(data) or Comparison(expected, back, purpose.is_call).differences):
+                    return data
+        return EXACT, own
+
+    def _former_forms(
+        self, former: Foreign, value: Any, own: Any, purpose: Purpose
+    ) -> Iterator[Any]:
+        """The data from which pydantic might make a value."""
+        if not self._has_stored:
+            with suppress(TypeError):
+                yield former.written(value, only_set=purpose.is_call)
+        if not self.records:  # it reads bytes and infinity, although it does not write them
+            yield own
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if data is None and self.is_optional:
+            return None
+        if type(data) is str and data.startswith(f'["{EXACT}"' if self.former else ("[", "{")):
+            data = from_json(data)
+        if is_marked(data) and not purpose.is_text:
+            value = self._lift_own(data[1], purpose)
+        elif self.former is None:
+            value = self._lift_own(data, purpose)
+        else:
+            value = self._lift_former(self.former, data, purpose)
+        return iter(value) if self._origin is Generator else value
+
+    def _lift_own(self, data: Any, purpose: Purpose) -> Any:
+        value = self._own.lift(data, purpose)
+        return OrderedDict(value) if self._origin is OrderedDict else value
+
+    def _lift_former(self, former: Foreign, data: Any, purpose: Purpose) -> Any:
+        if self.records and purpose.takes_notes:
+            purpose.lacks_default = True  # so `completion` stores it in our own form
+        return models.called(drained, former.lift(self.for_pydantic(data), purpose))
+
+    def for_pydantic(self, data: Any) -> Any:
+        """Data of the former form, after what `Stored` says has been applied to them."""
+        if self._has_stored:
+            data = plain(data)
+            _apply_stored([self.own], data)
+        return data
+
+
+class Object(Revised):
+    """`object`. It holds plain data, which both forms read as they are, so it needs no mark."""
+
+    def _lower_exactly(self, value: Any, purpose: Purpose) -> Any:
+        data = self._own.lower(value, purpose)
+        if purpose.is_strict and not is_same(value, back := decode(encode(data))):
+            raise TypeError(f"{value!r:.100} would come back as {back!r:.100}")
+        return data
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        return data
+
+
+def _apply_stored(codecs: list[Codec], data: Any) -> None:
+    """Rename and add fields in pydantic's JSON, which does not say which of `codecs` it has."""
+    codecs = [leaf for codec in dict.fromkeys(codecs) for leaf in _alternatives(codec)]
+    if isinstance(data, list):
+        for at, item in enumerate(data):
+            _apply_stored([inner for codec in codecs for inner in _at_position(codec, at)], item)
+    elif isinstance(data, dict):
+        fields = [
+            (models.aliases_of(codec.cls).get(field.name, field.name), field, inner)
+            for codec in codecs
+            if isinstance(codec, RecordCodec)
+            for field, inner in codec.fields
+        ]
+        items = [codec.item for codec in codecs if isinstance(codec, MapCodec)]
+        declared = {name for name, _, _ in fields}
+        for name, field, inner in () if items else fields:  # a dict's keys must stay
+            if name in data:
+                continue
+            if field.own_name and field.stored_name in data.keys() - declared:
+                data[name] = data.pop(field.stored_name)
+            elif field.missing is not UNSET:
+                data[name] = plain(inner.lower(field.missing, SHOW))
+        for key, item in data.items():
+            _apply_stored([*items, *(inner for name, _, inner in fields if name == key)], item)
+
+
+def _at_position(codec: Codec, at: int) -> list[Codec]:
+    if isinstance(codec, ItemsCodec):
+        return [codec.item]
+    is_tuple = isinstance(codec, TupleCodec) or (isinstance(codec, RecordCodec) and codec.is_array)
+    return [*codec.children()][at : at + 1] if is_tuple else []
+
+
+def _alternatives(codec: Codec) -> list[Codec]:
+    if not isinstance(codec, Choice | Revised):
+        return [codec]
+    members = codec.alternatives.values() if isinstance(codec, Tagged) else codec.children()
+    return [leaf for member in members for leaf in _alternatives(member)]

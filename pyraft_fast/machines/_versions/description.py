@@ -1,0 +1,95 @@
+"""What the catalog records about a class.
+
+Release 0.8 sees less of some types: to it, `Iterable[Order]` is just "custom". It must be able to
+read the catalog until level 9 begins. So a class has two descriptions, which are the same for most
+programs. An entry says which kind it has, and is compared with that kind alone.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from pyraft_fast.machines._classes.shape import Shape
+from pyraft_fast.machines._values.traits import holds_secret
+from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.first_defaults import constant_defaults
+from pyraft_fast.machines._versions.schema import (
+    Labels,
+    Schema,
+    labels,
+    labels_of,
+    schema_of,
+    texts_in,
+)
+
+
+class Description:
+    """One description of a class. With `is_former`, its `shape` has the codecs of release 0.8."""
+
+    def __init__(self, shape: Shape, is_former: bool) -> None:
+        self.shape = shape
+        self.is_former = is_former
+        forms = shape.value_forms
+        # The fields whose values may lack a default, and those where it is a generated one.
+        self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
+        self.with_generated = [name for name, form in forms.items() if form.has_generated]
+
+    @cached_property
+    def checksum(self) -> int:
+        """As in `CatalogEntry.former`."""
+        return catalog.checksum([self.schema, self.labels])
+
+    @cached_property
+    def schema(self) -> Schema:
+        """The types that this class stores."""
+        return schema_of(self.shape, self.is_former)
+
+    @cached_property
+    def labels(self) -> dict[str, Labels]:
+        """The stored values of enum members and the stored names of attributes, by field."""
+        return labels_of(self.shape, self.is_former)
+
+    @cached_property
+    def defaults(self) -> dict[str, dict[str, bytes]]:
+        """The constant defaults of its records, by field and path."""
+        forms = self.shape.value_forms
+        return {name: constant_defaults(forms[name]) for name in self.with_defaults}
+
+    @cached_property
+    def texts(self) -> dict[str, dict[str, bool]]:
+        """See `CatalogEntry.texts`."""
+        return {
+            name: texts_in(form.codec, self.is_former)
+            for name, form in self.shape.value_forms.items()
+        }
+
+    @cached_property
+    def calls(self) -> dict[str, Labels]:
+        """The positions and labels of the parameters of commands with enums, or for timers."""
+        calls: dict[str, Labels] = {}
+        for name, method in self.shape.methods.items():
+            if method.numbers or (method.is_write and self.shape.timers):
+                places = {
+                    parameter.name: f"argument {at}"
+                    for at, parameter in enumerate(method.parameters, 1)
+                }
+                calls[name] = {"": places}
+                for at, form in enumerate(method.forms, 1):
+                    calls[name] |= labels(
+                        form.codec, f": argument {at}", self.is_former, is_argument=True
+                    )
+        return calls
+
+    @cached_property
+    def secrets(self) -> list[str]:
+        """The parameters of writes, and the fields inside them, that hold a secret."""
+        secrets = set()
+        for method in (method for method in self.shape.methods.values() if method.is_write):
+            for at, form in enumerate(method.forms, 1):
+                if holds_secret(form.codec):
+                    secrets.add(f"{method.name} {at}")
+                for record in form.traits.records:
+                    for field, inner in record.fields:
+                        if holds_secret(inner):
+                            secrets |= {field.name, field.stored_name}
+        return sorted(secrets)
