@@ -100,6 +100,8 @@ include "_keyspace_strings.pxi"
 include "_keyspace_views.pxi"
 include "_keyspace_raw.pxi"
 include "_keyspace_outcome.pxi"
+include "_keyspace_sharing.pxi"
+include "_keyspace_answers.pxi"
 include "_keyspace_writing.pxi"
 include "_keyspace_enums.pxi"
 include "_keyspace_full_check.pxi"
@@ -124,6 +126,7 @@ cdef class KeyTracker:
     cdef readonly SlotGuard guard
     cdef readonly object handler  # the name of the plain handler that is running, or None
     cdef readonly u64 handler_calls  # tells one long call from many short ones
+    cdef public object on_inner_true  # gets the name of a handler whose answer holds a True
     cdef object calls  # runs its `node.call`s, or None before the first
     cdef set dropped_expiries  # the keys whose deadlines its assignments have removed, or None
     # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
@@ -831,6 +834,13 @@ cdef class Keyspace(GrowingDict):
             return tracker.read_copy(key, value)
         return value
 
+    cdef object walked(self, object key):
+        """The value at `key`, as a loop over all values gets it."""
+        value = self.handed(key, self.live(key))
+        if self.tracker.keeping() and not is_fixed(<PyObject*> value):
+            self.tracker.stored.check_at_end(key)  # `fetch_all` skips a large keyspace
+        return value
+
     cdef object fetched(self, object key, PyObject* found):
         """The value `found` at `key`, as it is handed out and tracked."""
         self.tracker.guard.change(key)
@@ -909,7 +919,10 @@ cdef class Keyspace(GrowingDict):
             value = tracker.stored.put(self, key, value)
         found = PyDict_GetItemWithError(self, key)
         same = value if found == <PyObject*> value else _nothing
-        if tracker.checks_values and expiry == UNSTATED and (same is _nothing or is_fixed(found)):
+        if tracker.checks_values and expiry == UNSTATED and (
+            same is _nothing or is_fixed(found)
+            or (type(same) is bool and tracker.stored.checker.replaces_booleans())
+        ):
             self.drop_expiry(key)  # unless it is the same container, changed in place
         self.place(key, value)
         tracker.write(key, same)
@@ -1015,6 +1028,8 @@ cdef class Keyspace(GrowingDict):
         self.swap(other)
         self.warm, other.warm = other.warm, self.warm
         self.exposed, other.exposed = other.exposed, self.exposed
+        if self.deadlines is not None:
+            self.tracker.stored.exchange(other.tracker.stored)
 
     def values(self, /):
         """As `dict.values`."""
@@ -1108,6 +1123,7 @@ cdef class ReadHandler:
     cdef Keyspace data
     cdef object name
     cdef unsigned long long runs
+    cdef bint has_warned  # of its answer
 
     def __init__(self, run, KeyTracker tracker, Keyspace data, copier, name=None, /):
         self.name = name
@@ -1129,7 +1145,10 @@ cdef class ReadHandler:
             tracker.handler = self.name
             tracker.handler_calls += 1
         try:
-            return self.run(node, words)
+            answer = self.run(node, words)
+            if outer is None and self.name is not None and not self.has_warned:
+                self.has_warned = warn_of_inner_true(tracker, self.name, answer)
+            return answer
         finally:
             tracker.handler = outer
             if outer is None:

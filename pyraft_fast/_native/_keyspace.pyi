@@ -59,6 +59,7 @@ class KeyTracker:
     is_behind: bool
     digests_bytes: bool
     has_plain_lists: bool
+    on_inner_true: Callable[[str], None] | None
 
     def seal(self, copier: Callable[[Any], Any], /) -> None: ...
     def share_guard(self, other: KeyTracker, /) -> None: ...
@@ -199,8 +200,13 @@ class StoredContainers:
     words: Final[Any]
     unchecked: Final[dict[Any, set[str | None]]]
 
+    surveys: bool
+
+    def follow_key(self, old: Any, target: StoredContainers, new: Any, /) -> None: ...
     def chosen(self, held: Any) -> Any: ...
     def named(self, held: Any) -> list[Any]: ...
+
+def separate_shared(data: Keyspace, key: Any, copier: Callable[[Any], Any], /) -> bool: ...
 
 @final
 class FullCheck:
