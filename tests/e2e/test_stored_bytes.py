@@ -55,7 +55,9 @@ def case(seed: int) -> list[str]:
         is_keyed = kind.has("dict", "defaultdict", "Counter")
         is_repaired = any(text in texts[1] + texts[0] * is_keyed for text in REPAIRED)
         has_none_key = is_keyed and "None" in texts[0] and kind.has("str", "path", "address")
-        if not (kind.has("extended") or is_repaired or has_none_key or FOLDED in texts[0]):
+        if not (
+            kind.has("extended", *kinds.NEWER) or is_repaired or has_none_key or FOLDED in texts[0]
+        ):
             return [
                 kinds.declarations(kinds.Changes(), kind, key),
                 kind.text,

@@ -22,14 +22,28 @@ from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.hints import Resolved, is_alias, unwrapped
 from pyraft_fast.machines._values.hooks import rebuilder
 from pyraft_fast.machines._values.leaves import real_class
+from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.purpose import TRIAL
+from pyraft_fast.machines._values.rare_codecs import Tagged
 from pyraft_fast.machines._values.tree import TreeBuilder
 from pyraft_fast.machines._values.value_type import ValueType
+
+
+class FormerTagged(Tagged):
+    """Takes the first alternative if none is exact."""
+
+    def tags_none(self) -> bool:
+        return False
+
+    def flaws(self, value: Any, back: Any) -> tuple[int, ...]:
+        return type(back) is not type(value), back != value
 
 
 class FormerBuilder(TreeBuilder):
     """See the base class for what its methods mean."""
 
     model_codec = CopyingModel
+    tagged_codec = FormerTagged
 
     def resolve(self, hint: Any) -> Resolved:
         origin, args = get_origin(hint) or hint, get_args(hint)
@@ -68,7 +82,7 @@ def former_type(form: ValueType) -> ValueType:
             former = form
         former.traits.dropped = form.traits.dropped
         former.readback = form.readback
-        form.former = former
+        form.former = former.former = former
     return form.former
 
 
@@ -77,9 +91,10 @@ def former_shape(shape: Shape) -> Shape:
     fields = {name: former_type(form) for name, form in shape.fields.items()}
     defaults = dict(shape.defaults)
     for name, stored in shape.defaults.items():
-        if fields[name] is not shape.fields[name]:
+        if fields[name] is not shape.fields[name] and not fields[name].is_simple:
             with suppress(msgspec.ValidationError, TypeError):  # that release would not start
-                defaults[name] = fields[name].keep(shape.fields[name].fetch(stored))
+                default = shape.fields[name].fetch(stored)
+                defaults[name] = encode(fields[name].root.lower(default, TRIAL))  # it never warns
     return shape._replace(
         tables={
             name: (former_type(keys), former_type(values))

@@ -127,7 +127,9 @@ class EarlierLevels:
                 codecs = {name: former_type(form) for name, form in fields.forms.items()}
                 self._replace(fields, codecs=codecs)
                 for table in release.tables.values():
-                    self._replace(table, value_codec=former_type(table.form))
+                    self._replace(
+                        table, names=former_type(table.names), value_codec=former_type(table.form)
+                    )
         for _, _, method, run in self._commands:
             self._replace(run, form=former_type(method.answer))
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 from msgspec import ValidationError
+from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values import models, records
 from pyraft_fast.machines._values.codecs import (
@@ -21,6 +22,7 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
+from pyraft_fast.machines._values.differences import Comparison
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import LEGACY_TRIAL, TRIAL, Purpose
 
@@ -142,7 +144,7 @@ class Tagged(Choice):
         self._readable = {respelled(name): pair for name, pair in self._pairs.items()} | self._pairs
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
-        if value is None:
+        if value is None and not self.tags_none():
             return self.members[-1].lower(None, purpose)
         if purpose.is_converted and type(value) is list:
             match value:
@@ -154,16 +156,30 @@ class Tagged(Choice):
             return data
         return name if purpose.is_stored else self._sent_as.get(name, name), data
 
+    def tags_none(self) -> bool:
+        """Whether None belongs to an alternative, as in `Filter | object`."""
+        return len(self.members) == len(self._pairs) and any(
+            isinstance(part, Scalar) and part.allows(kinds.NoneType, kinds.AnyType)
+            for codec in self.alternatives.values()
+            for part in (codec, *(codec.children() if isinstance(codec, Scalar | Choice) else ()))
+        )
+
+    def flaws(self, value: Any, back: Any) -> tuple[int, ...]:
+        """How badly an alternative gives a value back. If none is exact, least should be lost."""
+        is_unequal = back != value
+        changed = len(Comparison(value, back).differences) if is_unequal else 0
+        return type(back) is not type(value), is_unequal, changed
+
     def _best_name(self, value: Any, strictly: Purpose) -> str:
         """The alternative that gives a value back: with its class if possible, or else equal."""
-        flaws: dict[str, tuple[bool, bool]] = {}
+        flaws: dict[str, tuple[int, ...]] = {}
         # `str` comes last for other values, because it takes most of them as text.
         last = "" if isinstance(value, str) else "str"
         for name in sorted(self.alternatives, key=lambda name: name == last):
             codec = self.alternatives[name]
             with contextlib.suppress(TypeError, ValueError, ValidationError):
                 back = codec.lift(decode(encode(codec.lower(value, strictly))), strictly)
-                flaws[name] = type(back) is not type(value), back != value
+                flaws[name] = self.flaws(value, back)
                 if not any(flaws[name]):
                     break
         if not flaws:

@@ -10,6 +10,7 @@ or for a class that nothing but the program's own serializer can write.
 from __future__ import annotations
 
 import contextlib
+import io
 import operator
 import typing
 from collections import Counter, OrderedDict, defaultdict, deque
@@ -47,7 +48,6 @@ from pyraft_fast.machines._values.hints import (
 from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.model_codecs import Model, ModelChoice, PydanticCodec
 from pyraft_fast.machines._values.rare_codecs import (
-    FORMER_UNION,
     UNION,
     Backlink,
     Counts,
@@ -71,6 +71,7 @@ class TreeBuilder:
     """
 
     model_codec = Model
+    tagged_codec = Tagged
 
     def __init__(
         self, has_checks: bool, is_argument: bool, place: notices.Place, scope: Scope
@@ -81,6 +82,7 @@ class TreeBuilder:
         self._records: dict[Any, Codec] = {}
         self._owners: list[Any] = []  # the records around the type that is being built
         self._enclosing: Any = None  # the annotation of the innermost one, which `Self` stands for
+        self._containers = 0  # around it, of those that have two forms
         self._self_users: set[Codec] = set()  # the records that have a `Self`
         self.has_limits = self.has_validators = False  # anywhere in the tree
         self.is_revised = False  # release 0.8 may have other codecs for it
@@ -125,7 +127,7 @@ class TreeBuilder:
         if origin is Annotated:
             return self._annotated(args[0], args[1:], args[1:])
         if origin in UNIONS:
-            return self._union([arg for arg in args if arg is not msgspec.UnsetType])
+            return self._union([*filter(self._may_occur, args)])
         if origin is tuple and args and args[-1] is not Ellipsis:
             return TupleCodec([*map(self.build, args)])
         if origin in COLLECTIONS or origin is Counter:
@@ -142,6 +144,12 @@ class TreeBuilder:
         if hint is Any:
             return Anything()
         return self.build_other(hint)
+
+    def _may_occur(self, alternative: Any) -> bool:
+        """In an `Iterable`, release 0.8 starts with `str | IO[bytes]`, and refuses only a file."""
+        cls = get_origin(alternative) or alternative
+        is_file = isinstance(cls, type) and issubclass(cls, (typing.IO, io.IOBase))
+        return cls is not msgspec.UnsetType and not (is_file and self._containers)
 
     def build_other(self, hint: Any) -> Codec:
         """The codec of a leaf, or of a type that release 0.8 took for one."""
@@ -163,6 +171,7 @@ class TreeBuilder:
         args = get_args(hint) or (Any, Any)
         known = dict(self._records)
         own: Codec
+        self._containers += 1
         try:
             if origin is OrderedDict:
                 own = MapCodec(*map(self.build, args))
@@ -171,6 +180,8 @@ class TreeBuilder:
         except (TypeError, NameError, ValueError) as error:  # pydantic may take what we refuse
             self._records = known  # without those that are half built
             raise TypeError(str(error)) from None
+        finally:
+            self._containers -= 1
         return self.revised(hint, own, foreign_or_none(hint, self._place))
 
     def revised(self, hint: Any, own: Codec, former: Foreign | None) -> Codec:
@@ -361,7 +372,7 @@ class TreeBuilder:
                 name += "+"
             alternatives[name] = member.bare
         tags = self.stored_tags([*alternatives])
-        return Tagged(
+        return self.tagged_codec(
             dict(zip(tags, alternatives.values(), strict=True)),
             type(None) in hints,
             dict(zip(tags, alternatives, strict=True)),
@@ -369,10 +380,8 @@ class TreeBuilder:
 
     def stored_tags(self, names: list[str]) -> list[str]:
         """The tags of a union's alternatives, given the names that this Python has for them."""
-        if FORMER_UNION not in names or UNION in names:
-            return names
         self.is_revised = True
-        return [*map(respelled, names)]
+        return names if UNION in names else [*map(respelled, names)]
 
 
 def _parts_outside_leaves(codec: Codec) -> Iterator[Codec]:

@@ -24,6 +24,7 @@ from pyraft_fast.machines._values import leaves, notices, plain, tree
 from pyraft_fast.machines._values.codecs import escape_null, mistakes_none, unescape_null
 from pyraft_fast.machines._values.hints import Scope
 from pyraft_fast.machines._values.iterators import drained
+from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.messages import explained, title_of
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import (
@@ -312,6 +313,8 @@ class ValueType:
             return str(key)
         if type(key) is float and key - key != 0:
             return _refuse_nan(str(key))
+        if type(self.codec) is Members and isinstance(key, Enum):
+            return self._text(self.codec.lower(key, KEY))
         if self.has_enums and not self.root.fits(key):
             key = self._with_own_members(key)
         try:

@@ -73,15 +73,17 @@ SIMPLE: Final = {  # the annotation, and then the values
     "literal": ["Literal['on', 'off']", "'on'", "'off'"],
     "path": ["PurePosixPath", "PurePosixPath('/')", "PurePosixPath('a/é')"],
     "address": ["IPv4Address", "IPv4Address(0)", "IPv4Address(2**32 - 1)"],
+    "rate": ["Rate", "Rate.LOW", "Rate.FULL"],
     "any": ["Any", "None", "True", "1.5", "'1'", "[1, {'a': [None]}]"],
 }  # fmt: skip
 # A key keeps only the offset of a named zone, and Any may hold a list.
-KEYS: Final = [form for form in SIMPLE if form not in ("zoned", "folded", "any")]
-SORTABLE: Final = [form for form in SIMPLE if form != "any"]
+KEYS: Final = [form for form in SIMPLE if form not in ("zoned", "folded", "any", "rate")]
+SORTABLE: Final = [form for form in SIMPLE if form not in ("any", "rate")]
 RECORDS: Final = {
     "dataclass": "@dataclass\nclass {}:",
     "slots": "@dataclass(slots=True)\nclass {}:",
     "frozen": "@dataclass(frozen=True)\nclass {}:",
+    "hooked": "@dataclass\nclass {}(Hooked):",
     "model": "class {}(BaseModel):",
     "checked": "@pydantic.dataclasses.dataclass\nclass {}:",
     "attrs": "@attrs.define\nclass {}:",
@@ -90,6 +92,7 @@ RECORDS: Final = {
     "keyed": "class {}(TypedDict):",
     "extended": "class {}(typing_extensions.TypedDict):",  # pydantic needs it before Python 3.12
 }
+NEWER: Final = ("rate", "hooked", "OrderedDict", "iterable", "aliased")  # exact from level 9
 PYDANTIC: Final = ("model", "checked")
 KEYED: Final = ("keyed", "extended")
 IMMUTABLE: Final = ("frozen", "named")
@@ -97,6 +100,8 @@ COLLECTIONS: Final = {
     "list": "list[{}]", "deque": "deque[{}]", "tuple": "tuple[{}, ...]", "pair": "tuple[{}, {}]",
     "set": "set[{}]", "frozenset": "frozenset[{}]", "dict": "dict[{}, {}]",
     "Counter": "Counter[{}]", "defaultdict": "defaultdict[{}, list[{}]]",
+    "OrderedDict": "OrderedDict[{}, {}]", "iterable": "Iterable[{}]",
+    "aliased": "Swapped[{1}, {0}]",
 }  # fmt: skip
 
 
@@ -171,15 +176,15 @@ class Kinds:
         form = rng.choice([*COLLECTIONS, "list", "list", "dict"])
         if form in ("set", "frozenset", "Counter"):
             return collection(form, self.key())
-        if form in ("dict", "defaultdict"):
+        if form in ("dict", "defaultdict", "OrderedDict", "aliased"):
             return collection(form, self.key(), self.any(depth - 1))
         return collection(form, *(self.any(depth - 1) for _ in range(1 + (form == "pair"))))
 
 
 def _is_impossible(kind: Kind) -> bool:
-    """pydantic has no schema for some classes, and a union with Any is just Any."""
+    """pydantic lacks some classes and makes iterators, and a union with Any is just Any."""
     if kind.form in PYDANTIC:
-        return kind.has("attrs", "struct", "keyed")
+        return kind.has("attrs", "struct", "keyed", "iterable")
     return kind.form == "union" and any(part.form == "any" for part in kind.parts)
 
 
@@ -226,6 +231,9 @@ def value(rng: random.Random, kind: Kind, own: str = "", is_key: bool = False) -
         "dict": lambda: "{" + several(lambda: f"{of(parts[0], True)}: {of(parts[1])}") + "}",
         "defaultdict": lambda: f"defaultdict(list, {{{of(parts[0], True)}: [{of(parts[1])}]}})",
     }
+    makers["iterable"] = makers["list"]
+    makers["aliased"] = makers["dict"]
+    makers["OrderedDict"] = lambda: f"OrderedDict({makers['dict']()})"
     if form in makers:
         return makers[form]()
     return f"{form}([{several(lambda: of(parts[0], is_key or form not in ('deque', 'tuple')))}])"

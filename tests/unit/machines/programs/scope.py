@@ -8,19 +8,23 @@ import sys
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
+from decimal import Decimal
 from functools import lru_cache
 from types import CodeType, ModuleType
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import attrs
 import msgspec
 import pydantic
+from typing_extensions import TypeAliasType
 
 from pyraft_fast import Machine
 from pyraft_fast.protocol.replies import Map
+from tests.unit.machines.lookup import Lookup
 
 IMPORTS: Final = """
-from collections import Counter, defaultdict, deque
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Iterable
 from copy import copy, deepcopy
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta, timezone
@@ -35,13 +39,33 @@ import attrs, pydantic.dataclasses, typing_extensions
 from msgspec import Meta, Struct
 from pydantic import BaseModel
 from pyraft_fast import Index, Machine, Stored, Table, Timers, converts, read, write
-from tests.unit.machines.programs.scope import Colour, Rank, Undo
+from tests.unit.machines.programs.scope import Colour, Hooked, Rank, Rate, Swapped, Undo
 from tests.unit.machines.programs.scope import f1_of, first, like, matched, only, outcomes
 from tests.unit.machines.programs.scope import inexact, pages, undone
 UTC = timezone.utc
 """
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
 Rank = enum.IntEnum("Rank", {"LOW": -1, "HIGH": 1})
+Rate = enum.Enum("Rate", {"LOW": Decimal("0.07"), "FULL": (1, 2)})
+K, V = TypeVar("K"), TypeVar("V")
+Keyed = TypeAliasType("Keyed", dict[K, V], type_params=(K, V))
+Swapped = TypeAliasType("Swapped", Keyed[K, V], type_params=(V, K))
+
+
+class Hooked:
+    """A record whose hook hands its fields to a helper in another module."""
+
+    def __post_init__(self) -> None:
+        self.lookup = Lookup([getattr(self, name) for name in fields_of(self) or ()])
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        super().__setattr__(name, value)
+        if name != "lookup" and hasattr(self, "lookup"):
+            self.__post_init__()
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        self.__post_init__()
 
 
 class Undo(Exception):

@@ -122,6 +122,7 @@ CHANGES: Final = {  # x is the container, k a key and v a value
     "deque": ["x.appendleft(v)", "x.pop()", "x.rotate()"],
     "set": ["x.add(k)", "x.discard(k)"],
     "dict": ["x[k] = v", "x.pop(k, None)", "x.popitem()"],
+    "OrderedDict": ["x[k] = v", "x.move_to_end(first(x))", "x.popitem(last=False)"],
     "Counter": ["x[k] += 1", "x.subtract([k])"],
     "defaultdict": ["x[k].append(v)", "x[k]"],
 }
@@ -169,12 +170,14 @@ class Statements:
                     f"object.__setattr__({path}, 'f{at}', {self._value(part)})"
                     for at, part in enumerate(kind.parts)
                 ]
+            if form == "hooked":
+                inner = [(f"{path}.lookup.get()[{at}]", part) for at, part in enumerate(kind.parts)]
         elif form == "union":
             records = [part for part in kind.parts if part.form in RECORDS.keys() - {*KEYED}]
             inner = [(f"only({path}, {part.text})", part) for part in records]
-        elif form == "dict":
+        elif form in ("dict", "OrderedDict", "aliased"):
             inner = [(f"first({path}.values())", kind.parts[1])]
-        elif form not in ("list", "deque", "tuple", "pair"):
+        elif form not in ("list", "iterable", "deque", "tuple", "pair"):
             inner = []
         if form in CHANGES:
             words = {"x": path, "k": self._value(kind.parts[0], True)}

@@ -79,7 +79,7 @@ def test_repeated_losses_are_logged_ever_less_often_and_failed_writes_never(capl
 
 def test_a_change_in_place_compares_and_walks_no_records(monkeypatch) -> None:
     old = rolled_back()
-    monkeypatch.delattr(unknown_fields, "_contents")
+    monkeypatch.delattr(unknown_fields.UnknownFields, "_contents")
     monkeypatch.delattr(unknown_fields, "records_in")
     old(lambda m: m.log.reverse())
     assert release(New, old)(lambda m: [plan.owner for plan in m.log]) == ["ed", "di", "cy"]

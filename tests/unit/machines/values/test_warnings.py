@@ -15,6 +15,8 @@ from pydantic import BaseModel, HttpUrl, TypeAdapter
 from pydantic_core import core_schema
 
 from pyraft_fast import Index
+from pyraft_fast.machines._values.readback import FIRST_VALUES, SAMPLE_STRIDE, ReadBack
+from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import form_of, model, sent, stored
 
@@ -195,3 +197,20 @@ def test_an_index_that_sorts_times_as_text_is_reported(caplog, kind: Any) -> Non
     row = make_dataclass("Run", [("start", kind)])
     Bench(machine({"t": dict[int, row], "by_start": Index[row]}, {"by_start": Index("t", "start")}))
     assert caplog.text.count("Run.start: an index sorts") == (kind is Moment)
+
+
+@pytest.mark.parametrize("is_test", [False, True])
+def test_production_checks_a_sample_and_a_test_cluster_everything(
+    caplog, monkeypatch, is_test
+) -> None:
+    monkeypatch.setattr(ReadBack, "checks_all", False)
+    if is_test:
+        Cluster(nodes=1).close()
+    form = form_of(Any)
+    for _ in range(FIRST_VALUES):
+        form.keep([1])
+    form.keep((1,))
+    assert len(caplog.messages) == is_test
+    for _ in range(SAMPLE_STRIDE):
+        form.keep((1,))
+    assert len(caplog.messages) == 1

@@ -28,7 +28,7 @@ def sent(kind: Any, value: Any) -> Any:
 
 def answered(kind: Any, value: Any) -> Any:
     form = form_of(kind)
-    return form.take(form.reply(value, True))
+    return form.take(form.reply(value, True, True))
 
 
 def model(kind: Any, default: Any = ..., **config: Any) -> Any:
