@@ -136,6 +136,8 @@ class Comparison:
     def _compare_with_record(self, given: Any, record: Any) -> None:
         """Compare a dict, a tuple or another class's instance with the record that it became."""
         cls = type(record)
+        if self._counts_set and isinstance(given, dict) and models.is_validated(cls):
+            return  # in an argument, it is input for pydantic
         fields = [*records.slots_of(cls)]
         if isinstance(given, SEQUENCES):
             names = [field.name for field in fields]

@@ -48,7 +48,7 @@ class Foreign(Custom):
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
         super().__init__(cls, place, is_optional)
-        self._adapter = models.adapter(cls)
+        self._adapter = models.shared_adapter(cls)
         # pydantic writes `Literal[Kind.SOLO]` as the member's value, but does not read that.
         self._literals = {repr(arg.value): arg for arg in get_args(cls) if isinstance(arg, Enum)}
         # Nor does it read the member Decimal("0.19") of an enum from "0.19".

@@ -80,7 +80,7 @@ def _rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, A
     except Exception as error:  # it checks new values, not stored ones
         warn_underived(cls, error)
     contents.restore(fields)
-    has_derived = len(getattr(record, "__dict__", ())) > len(fields)
+    has_derived = _may_refer(getattr(record, "__dict__", {}), fields)
     for name, value in fields.items():
         if not (has_derived and _may_stay(getattr(record, name, None), value)):
             object.__setattr__(record, name, value)
@@ -98,13 +98,20 @@ def derive_private(model: Any) -> None:
         warn_underived(type(model), error)
     contents.restore(fields)
     other_contents.restore(others)
-    if models.private_of(model):
+    if _may_refer(models.private_of(model), {}):
         for name, value in vars(model).items():
             if _may_stay(value, fields.get(name)):
                 fields[name] = value
     for name, value in (("__dict__", fields), *others.items()):
         if getattr(model, name) is not value:
             object.__setattr__(model, name, value)
+
+
+def _may_refer(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
+    """Whether an attribute that is no field could refer to one."""
+    return len(attributes) > len(fields) and any(
+        type(item) not in IMMUTABLE for name, item in attributes.items() if name not in fields
+    )
 
 
 def _may_stay(assigned: Any, loaded: Any) -> bool:

@@ -86,6 +86,21 @@ def adapter(hint: Any) -> Any:
         raise TypeError(str(error).partition("\n")[0]) from None
 
 
+def shared_adapter(hint: Any) -> Any:
+    """The same, made once for all its users. For a large type it takes a tenth of a second."""
+    try:
+        hash(hint)
+    except TypeError:
+        return adapter(hint)
+    return _shared_adapter(hint, repr(hint))
+
+
+@lru_cache(maxsize=256)
+def _shared_adapter(hint: Any, spelling: str) -> Any:
+    """The spelling tells unions in different orders apart, which are equal."""
+    return adapter(hint)
+
+
 def fields_of(cls: Any) -> dict[str, Any]:
     """pydantic's `FieldInfo` by field; empty for other classes. Raises NameError."""
     if not is_model(cls):

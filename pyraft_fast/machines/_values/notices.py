@@ -10,7 +10,8 @@ from pyraft_fast._loggers import get_logger
 
 logger = get_logger(__name__)
 
-_WARNED: Final[WeakSet[Any]] = WeakSet()
+UNDECLARED_MAX: Final = 8  # warnings for one class, since a dict in its place may have any keys
+_UNDECLARED: Final[WeakKeyDictionary[Any, set[Any]]] = WeakKeyDictionary()
 _UNDERIVED: Final[WeakSet[Any]] = WeakSet()
 _FIELDS: Final[WeakKeyDictionary[Any, dict[str, Place]]] = WeakKeyDictionary()
 
@@ -35,11 +36,12 @@ def place_of(cls: Any, field: str) -> Place:
     return places.setdefault(field, Place(f"{cls.__name__}.{field}"))
 
 
-def warn_undeclared(cls: Any, name: Any) -> None:
-    """Report an attribute that is not stored. Programs may rely on a type to strip it."""
-    if cls not in _WARNED:
-        _WARNED.add(cls)
-        logger.warning("%s does not declare %.100r, so that is not stored", cls.__name__, name)
+def warn_undeclared(cls: Any, name: Any, verb: str = "stored") -> None:
+    """Report an attribute that is left behind. Programs may rely on a type to strip it."""
+    reported = _UNDECLARED.setdefault(cls, set())
+    if name not in reported and len(reported) < UNDECLARED_MAX:
+        reported.add(name)
+        logger.warning("%s does not declare %.100r, so that is not %s", cls.__name__, name, verb)
 
 
 def warn_underived(cls: Any, error: Exception) -> None:

@@ -58,11 +58,11 @@ class ReadBack:
                 if _is_derived(difference):
                     derived.append(difference)
                 elif not self._is_expected(way, difference):
-                    self._warn(difference)
+                    self._warn(way, difference)
             if derived:
                 earlier = None if before is None else Comparison(read(before), read(before))
                 for difference in _changed_by_program(derived, comparison, earlier):
-                    self._warn(difference)
+                    self._warn(way, difference)
 
     def _is_expected(self, way: Way, difference: Difference) -> bool:
         """Whether the program asks for this conversion by passing or returning such a value."""
@@ -75,10 +75,10 @@ class ReadBack:
             return way is Way.ANSWER and isinstance(given, Mapping)
         return self._has_iterables or (way is Way.ANSWER and type(given) is tuple)  # `return a, b`
 
-    def _warn(self, difference: Difference) -> None:
+    def _warn(self, way: Way, difference: Difference) -> None:
         change, owner, given, _ = difference
         if owner and change is Change.ATTRIBUTE and given is not ABSENT:
-            notices.warn_undeclared(*owner)
+            notices.warn_undeclared(*owner, "stored" if way is Way.STATE else "sent")
         else:
             place = self._place if owner is None else notices.place_of(*owner)
             place.warn_once(*_message(difference))
@@ -124,7 +124,7 @@ def _message(difference: Difference) -> tuple[Any, ...]:
         case Change.ATTRIBUTE:
             return ("it was deleted, but comes back with its default: make it a field",)
         case Change.KEY:
-            return "its type does not declare %.100r, so that is not stored", given
+            return "its type does not declare %.100r, so that is left out", given
         case Change.ZONE:
             return (
                 "a datetime loses its time zone, and keeps only its instant: declare datetime "

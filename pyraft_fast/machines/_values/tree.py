@@ -98,7 +98,10 @@ class TreeBuilder:
         outer, self._scope = self._scope, resolved.scope
         self._open.append((resolved, links))
         try:
-            codec = self._build(resolved.hint)
+            if resolved.was_text:  # release 0.8 starts with any quoted name
+                codec = self._unless_refused(hint, partial(self._build, resolved.hint))
+            else:
+                codec = self._build(resolved.hint)
         finally:
             self._open.pop()
             self._scope = outer
@@ -155,7 +158,7 @@ class TreeBuilder:
         """The codec of a leaf, or of a type that release 0.8 took for one."""
         origin = get_origin(hint) or hint
         if origin in (*ITERABLES, OrderedDict, object):
-            return self._or_foreign(hint, partial(self._container, hint, origin))
+            return self._unless_refused(hint, partial(self._container, hint, origin))
         return self._or_foreign(hint, partial(self._leaf, hint, origin))
 
     def _leaf(self, hint: Any, origin: Any) -> Codec:
@@ -169,7 +172,6 @@ class TreeBuilder:
 
     def _container(self, hint: Any, origin: Any) -> Codec:
         args = get_args(hint) or (Any, Any)
-        known = dict(self._records)
         own: Codec
         self._containers += 1
         try:
@@ -177,9 +179,6 @@ class TreeBuilder:
                 own = MapCodec(*map(self.build, args))
             else:
                 own = Anything() if origin is object else ItemsCodec(list, self.build(args[0]))
-        except (TypeError, NameError, ValueError) as error:  # pydantic may take what we refuse
-            self._records = known  # without those that are half built
-            raise TypeError(str(error)) from None
         finally:
             self._containers -= 1
         return self.revised(hint, own, foreign_or_none(hint, self._place))
@@ -193,6 +192,17 @@ class TreeBuilder:
         """The function that makes a record from its fields."""
         self.is_revised |= records.has_hook(cls)
         return hooks.rebuilder(cls)
+
+    def _unless_refused(self, hint: Any, make: Callable[[], Codec]) -> Codec:
+        """Our codec for a type that used to be pydantic's, which may take what we refuse."""
+        known = dict(self._records)
+        try:
+            return make()
+        except (TypeError, NameError, ValueError):
+            self._records = known  # without those that are half built
+            if (foreign := foreign_or_none(hint, self._place)) is None:
+                raise
+            return foreign
 
     def _or_foreign(self, hint: Any, make: Callable[[], Codec]) -> Codec:
         """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""

@@ -17,6 +17,7 @@ from typing_extensions import TypeAliasType, TypedDict
 from pyraft_fast import Stored, converts
 from pyraft_fast._commands.state.rules import OWN_CODECS
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._versions.schema import differences
 from tests.unit.machines.bench import Bench, machine
@@ -105,6 +106,7 @@ def test_a_union_prefers_the_alternative_that_loses_least():
 
 def test_these_types_need_no_pydantic(monkeypatch):
     monkeypatch.setitem(sys.modules, "pydantic", None)
+    monkeypatch.setattr(models, "shared_adapter", models.adapter)
     kind = OrderedDict[str, Iterable[tuple[Mixed, object]]]
     value = OrderedDict(a=[(Mixed.PAIR, 1)])
     assert [way(kind, value) for way in (stored, sent, answered)] == [value] * 3
