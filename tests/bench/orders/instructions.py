@@ -13,6 +13,7 @@ from contextlib import suppress
 from pyraft_fast.machines._classes.shape import shape_of
 from tests import ROOT
 from tests.bench.orders.machine import Company
+from tests.bench.orders.records import UnknownItem
 from tests.bench.orders.workload import SCALE_MIN, Workload
 from tests.unit.machines.bench import Bench, Flight
 
@@ -27,11 +28,10 @@ def run(count):
     for name, arguments in loads + workload.calls(WARM_CALLS + COUNTED_CALLS)[:count]:
         method = methods[name]
         words = [method.pinned, *method.words(arguments, {})[1:]]
-        with suppress(LookupError):  # one order in a hundred has an unknown item
+        with suppress(UnknownItem):  # one order in a hundred
             answer = flight.compute(words) if method.is_write else bench.command(*words)
             flight.apply(1)
-            if not isinstance(answer, Exception):
-                method.answer.take(answer)
+            method.answer.take(answer)
 
 
 def counted(tree, count):
