@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final, TypeVar
 
-from pyraft_fast._calling.methods import Ask, Calls
+from pyraft_fast._calling.methods import Ask, Calls, Proxy
 from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.signatures import Handlers, table_of
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
@@ -37,6 +37,7 @@ from pyraft_fast.errors import (
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.readback import ReadBack
 from pyraft_fast.machines._versions.release import classes_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._consensus import ENTRY_SECONDS, Group
@@ -75,6 +76,7 @@ class Cluster:
         self, *machines: type[Machine], nodes: int = 3, handlers: Handlers | None = None
     ) -> None:
         stop_script()
+        ReadBack.checks_all = True
         if nodes < 1:
             raise ConfigError(f"a cluster needs at least one node, not {nodes}")
         self._lock = threading.RLock()
@@ -450,15 +452,13 @@ def answer_of(answer: Any) -> Any:
         raise error.with_traceback(program_frames(error.__traceback__)) from error.__cause__
 
 
-class AtOnce:
+class AtOnce(Proxy):
     """A machine's commands as calls that return their result directly."""
 
-    def __init__(self, kind: type[Machine], ask: Ask) -> None:
-        self._kind = kind
-        self._calls = Calls(kind, ask)
+    _calls: Calls
 
-    def __dir__(self) -> list[str]:
-        return dir(self._calls)
+    def __init__(self, kind: type[Machine], ask: Ask) -> None:
+        super().__init__(kind, _calls=Calls(kind, ask))
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         call = getattr(self._calls, name)
