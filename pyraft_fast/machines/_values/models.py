@@ -21,6 +21,7 @@ STANDARD_TYPES: Final = {
     "AwareDatetime": datetime, "NaiveDatetime": datetime, "PastDatetime": datetime,
     "FutureDatetime": datetime, "PastDate": date, "FutureDate": date, "EmailStr": str,
 }  # fmt: skip
+OTHER_CONTENTS: Final = ("__pydantic_extra__", "__pydantic_fields_set__")  # besides its fields
 OUTPUT_KEYS: Final = (  # of a core schema
     "serialization",
     "serialization_exclude",
@@ -83,6 +84,21 @@ def adapter(hint: Any) -> Any:
         return pydantic.TypeAdapter(hint)
     except pydantic.PydanticUserError as error:
         raise TypeError(str(error).partition("\n")[0]) from None
+
+
+def shared_adapter(hint: Any) -> Any:
+    """The same, made once for all its users. For a large type it takes a tenth of a second."""
+    try:
+        hash(hint)
+    except TypeError:
+        return adapter(hint)
+    return _shared_adapter(hint, repr(hint))
+
+
+@lru_cache(maxsize=256)
+def _shared_adapter(hint: Any, spelling: str) -> Any:
+    """The spelling tells unions in different orders apart, which are equal."""
+    return adapter(hint)
 
 
 def fields_of(cls: Any) -> dict[str, Any]:
@@ -222,20 +238,17 @@ def is_initial(cls: Any, name: str, value: Any) -> bool:
     return declared is not None and is_default(declared, value)
 
 
-def private_with_defaults(cls: Any) -> set[str]:
-    """The names of the private attributes that every new instance of a model has."""
-    undefined = sys.modules["pydantic_core"].PydanticUndefined
-    return {
-        name
-        for name, declared in cls.__private_attributes__.items()
-        if declared.default is not undefined or declared.default_factory is not None
-    }
+def private_of(model: Any) -> dict[str, Any]:
+    """The private attributes of a model."""
+    return getattr(model, "__pydantic_private__", None) or {}
 
 
 def has_own_hook(cls: Any) -> bool:
     """Whether a program has written a model's `model_post_init`. pydantic adds and wraps some."""
     hook = inspect.unwrap(cls.model_post_init)
-    while hook.__name__ == "wrapped_model_post_init":  # pydantic 2.10 does not mark its wrapper
+    while (
+        getattr(hook, "__name__", "") == "wrapped_model_post_init"
+    ):  # pydantic 2.10 does not mark its wrapper
         hook = inspect.getclosurevars(hook).nonlocals["original_model_post_init"]
     return bool(hook.__module__.partition(".")[0] != "pydantic")
 

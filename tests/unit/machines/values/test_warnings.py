@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Iterable, Sequence
 from dataclasses import make_dataclass
 from datetime import datetime, timedelta, timezone, tzinfo
@@ -15,6 +15,8 @@ from pydantic import BaseModel, HttpUrl, TypeAdapter
 from pydantic_core import core_schema
 
 from pyraft_fast import Index
+from pyraft_fast.machines._values.readback import FIRST_VALUES, SAMPLE_STRIDE, ReadBack
+from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import form_of, model, sent, stored
 
@@ -60,10 +62,9 @@ OFFSET = at(timezone(timedelta(hours=1)))
         (datetime, at(Seasonal()), "use zoneinfo.ZoneInfo"),
         (list[datetime | None], [at(Seasonal())], "use zoneinfo.ZoneInfo"),
         (Any, {"due": BERLIN}, "declare datetime"),
-        (OrderedDict[str, datetime], OrderedDict(due=BERLIN), "declare a list or a dict"),
-        (Iterable[tuple[int, datetime]], [(1, BERLIN)], "declare a list or a dict"),
+        (Any, OFFSET, "declare datetime"),
         (Moment, BERLIN, "declare datetime itself"),
-        (OrderedDict[str, Step], OrderedDict(first=Step()), "Keep records in a list or a dict"),
+        (dict[str, int], Counter(a=1), "declare its own type"),
         (Any, {Decimal(1): 1}, "declare its own type"),
         (Sequence[int], (1, 2), "declare its own type"),
         (float, 2**53 + 1, "declare int"),
@@ -94,8 +95,9 @@ def test_a_changed_argument_is_reported(caplog, kind: Any, value: Any) -> None:
 @pytest.mark.parametrize(
     ("kind", "value"),
     [
-        (datetime, BERLIN), (datetime, OFFSET), (Any, OFFSET), (Any, at(ZoneInfo("UTC"))),
-        (OrderedDict[str, datetime], OrderedDict(due=OFFSET)), (Any, {(1, 2): 1, None: 2}),
+        (datetime, BERLIN), (datetime, OFFSET), (Any, at(ZoneInfo("UTC"))),
+        (OrderedDict[str, datetime], OrderedDict(due=BERLIN)), (Any, {(1, 2): 1, None: 2}),
+        (Iterable[tuple[int, datetime]], [(1, BERLIN)]), (OrderedDict[str, Step], {"a": Step()}),
         (float, 2**53), (list[float], [2**60]), (float, Decimal("0.5")),
         (list[float] | list[int], [2**53 + 1]), (HttpUrl, URL),
     ],
@@ -195,3 +197,20 @@ def test_an_index_that_sorts_times_as_text_is_reported(caplog, kind: Any) -> Non
     row = make_dataclass("Run", [("start", kind)])
     Bench(machine({"t": dict[int, row], "by_start": Index[row]}, {"by_start": Index("t", "start")}))
     assert caplog.text.count("Run.start: an index sorts") == (kind is Moment)
+
+
+@pytest.mark.parametrize("is_test", [False, True])
+def test_production_checks_a_sample_and_a_test_cluster_everything(
+    caplog, monkeypatch, is_test
+) -> None:
+    monkeypatch.setattr(ReadBack, "checks_all", False)
+    if is_test:
+        Cluster(nodes=1).close()
+    form = form_of(Any)
+    for _ in range(FIRST_VALUES):
+        form.keep([1])
+    form.keep((1,))
+    assert len(caplog.messages) == is_test
+    for _ in range(SAMPLE_STRIDE):
+        form.keep((1,))
+    assert len(caplog.messages) == 1
