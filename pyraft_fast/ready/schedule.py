@@ -52,8 +52,8 @@ class Schedule(Machine):
 
     runs: dict[str, Run]
     awake: dict[str, bool]  # jobs that can be claimed
-    asleep: dict[str, int]  # all others, with their slot
-    slots: dict[int, list[str]]  # the jobs in each slot, including rescheduled ones
+    asleep: dict[str, int]  # all others, with their key in `slots`
+    slots: dict[int, list[str]]  # the jobs in each slot; older levels leave moved ones there
     alarms: Table[int, bool]  # one per slot; its expiry wakes the waiting callers
     passed: int = 0  # the last slot that was processed
     claim_owners: dict[str, str]  # who has last claimed each job's current run
@@ -108,6 +108,7 @@ class Schedule(Machine):
     @write(grows=False)
     def cancel(self, name: str) -> bool:
         """Removes a job; false if it does not exist."""
+        self._leave_slot(name)
         self.asleep.pop(name, None)
         self.awake.pop(name, None)
         self.claim_owners.pop(name, None)
@@ -219,8 +220,9 @@ class Schedule(Machine):
             self.passed = min(self.passed, math.floor(self.now.timestamp() * SLOTS))
         slot = max(math.ceil(until.timestamp() * SLOTS), self.passed + 1)
         self.awake.pop(name, None)
-        self.asleep[name] = slot
+        self._leave_slot(name)
         part = self._open_part(slot)
+        self.asleep[name] = part if self._work.store.level >= rules.VACATED_SLOTS else slot
         self.slots[part] = [*self.slots.get(part, []), name]
         if slot not in self.alarms:
             self.alarms[slot] = True
@@ -232,9 +234,31 @@ class Schedule(Machine):
             return slot
         if self._work.store.level < rules.SPLIT_SLOTS:
             return slot
+        last = self._last_part(slot)
+        return last if len(self.slots[last]) < PART_NAMES_MAX else last + PART_STEP
+
+    def _last_part(self, slot: int) -> int:
         parts = range(slot, 2**63, PART_STEP)
-        count = bisect(parts, False, key=lambda part: part not in self.slots)
-        return parts[count - (len(self.slots[parts[count - 1]]) < PART_NAMES_MAX)]
+        return parts[bisect(parts, False, key=lambda part: part not in self.slots) - 1]
+
+    def _leave_slot(self, name: str) -> None:
+        """Take a sleeping job out of its slot, which goes with its last job."""
+        if self._work.store.level < rules.VACATED_SLOTS or name not in self.asleep:
+            return
+        part = self.asleep[name]
+        if part not in self.slots:
+            return
+        self.slots[part] = [other for other in self.slots[part] if other != name]
+        if self.slots[part]:
+            return
+        slot = part % PART_STEP
+        last = self._last_part(slot)
+        names = self.slots.pop(last)
+        if last != part:  # the parts of a slot have no gaps
+            self.slots[part] = names
+            self.asleep.update({other: part for other in names if self.asleep.get(other) == last})
+        elif part == slot:
+            self.alarms.pop(slot, None)
 
     def _wake(self) -> None:
         now = math.floor(self.now.timestamp() * SLOTS)
@@ -245,7 +269,7 @@ class Schedule(Machine):
             part = slot
             while part in self.slots:
                 for name in self.slots.pop(part):
-                    if self.asleep.get(name) == slot:
+                    if self.asleep.get(name) in (slot, part):
                         del self.asleep[name]
                         self.awake[name] = True
                 part += PART_STEP

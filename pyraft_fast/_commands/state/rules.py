@@ -74,3 +74,5 @@ MATCHED_BYTES: Final = 9  # LREM, LINSERT and LPOS find an element that a handle
 REPLACED_BOOLEANS: Final = 9  # assigning True over True removes a deadline, like any assignment
 LAZY_EXPIRY: Final = 9  # a write handler removes only those expired keys that it uses
 INDEXED_SCANS: Final = 9  # a script's SCAN pages through the live keys instead of a copy
+FLUSHED_TABLES: Final = 9  # a machine's dict that was cleared is emptied at once, not item by item
+VACATED_SLOTS: Final = 9  # Schedule forgets the time of a job that is moved or cancelled

@@ -1,11 +1,12 @@
 """The times and the claims of a `Schedule`."""
 
+import random
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
 
-from pyraft_fast.ready import Schedule
+from pyraft_fast.ready import Schedule, schedule
 from pyraft_fast.testing import Cluster
 
 
@@ -105,3 +106,25 @@ def test_a_changed_run_whose_worker_died_comes_again_with_the_new_body() -> None
         jobs.every("report", 3600, "new")
         again = jobs.claim(wait=6, owner="b")
         assert (again.due, again.body) == (lost.due, "new")
+
+
+def test_moved_and_cancelled_jobs_leave_nothing_behind(monkeypatch) -> None:
+    monkeypatch.setattr(schedule, "PART_NAMES_MAX", 2)
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs, rng, hours = cluster[Schedule], random.Random(1), {}
+        start, databases = cluster.now, cluster.node.store.databases
+        for _ in range(300):
+            name, hour = str(rng.randrange(20)), rng.choice([0, 1, 1, 1, rng.randrange(2, 999)])
+            hours[name] = hour
+            if hour:
+                jobs.at(name, start + timedelta(hours=hour))
+            else:
+                jobs.cancel(name)
+            assert len(databases.enter("schedule.slots").data) <= 20
+        assert len(databases.enter("schedule.alarms").data) == len({*hours.values()} - {0})
+        cluster.pass_time(3601)
+        claimed = sorted(run.name for run in iter(jobs.claim, None))
+        assert claimed == sorted(name for name in hours if hours[name] == 1)
+        for name in hours:
+            jobs.cancel(name)
+        assert not databases.enter("schedule.slots").data
