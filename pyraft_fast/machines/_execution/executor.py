@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from itertools import filterfalse
 from threading import get_ident
 from typing import Any, Final, TypeAlias
 
@@ -203,9 +202,7 @@ class MachineExecutor(Executor):
         databases = self._transaction.databases
         try:
             if change.is_cleared:
-                view.removed.update(view.data)
-                gone = filterfalse(change.items.__contains__, view.data)
-                view.changes.update(dict.fromkeys(gone))
+                view.take_cleared(change.items)
             elif change.removed:
                 view.removed.update(change.removed)
             if len(change.items) > 2:

@@ -19,7 +19,9 @@ cdef class Overlay:
     cdef bint _has_near_deadline(self) except -1
     cdef _note_deadline(self, deadline)
     cpdef bint has_due(self) except -1
+    @cython.locals(others=dict)
     cpdef add(self, dict changes, dict deadlines, removed)
+    cdef dict _add_removals(self, dict changes, removed)
     cpdef retire(self, dict changes, dict deadlines)
     cdef _release(self, name, call)
     cpdef set follow(self, follower)

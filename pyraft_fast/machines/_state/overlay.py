@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
 
 UNSEEN_SPARE: Final = 64  # names that a follower may lag behind, beyond twice those in flight
+MANY_ITEMS_MIN: Final = 1024
 NEAR_MS: Final = 1000  # while a deadline is this close, each batch looks at all items in flight
 
 
@@ -65,7 +66,10 @@ class Overlay:
 
     def add(self, changes: dict[str, Any], deadlines: dict[str, Any], removed: Any) -> None:
         """Add a call's changes. An item loses its deadline unless `deadlines` has one."""
-        for name, stored in changes.items():
+        others = changes
+        if len(removed) >= MANY_ITEMS_MIN and not (self.deadlines or self.ends):
+            others = self._add_removals(changes, removed)
+        for name, stored in others.items():
             if self.find(name) is None or name in removed:
                 self.moved[name] = changes
                 self.appended.pop(name, None)
@@ -86,6 +90,19 @@ class Overlay:
                 self._unwalked.append(name)
         if self._unseen:
             self._notify(changes, deadlines)
+
+    def _add_removals(self, changes: dict[str, Any], removed: Any) -> dict[str, Any]:
+        """Add many removals at once, as after `clear`. Returns the items that are set."""
+        kept = {name: stored for name, stored in changes.items() if stored is not None}
+        gone = changes.copy()
+        for name in kept:
+            del gone[name]
+        self.appended = {name: None for name in self.appended if name not in removed}
+        self.items.update(gone)
+        authors = dict.fromkeys(gone, changes)
+        self.moved.update(authors)
+        self.changed_by.update(authors)
+        return kept
 
     def retire(self, changes: dict[str, Any], deadlines: dict[str, Any]) -> None:
         """Forget the oldest call's changes, which are in the store now."""

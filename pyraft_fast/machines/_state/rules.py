@@ -38,6 +38,7 @@ class MachineRules:
         self.refuses_unusable_bounds = level >= rules.UNUSABLE_BOUNDS
         self.has_key_ranges = level >= rules.KEY_RANGES
         self.has_own_codecs = level >= rules.OWN_CODECS
+        self.flushes_tables = level >= rules.FLUSHED_TABLES
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

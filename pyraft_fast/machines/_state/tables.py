@@ -504,8 +504,27 @@ class StoredDict(StoreView):
 
     def clear(self) -> None:
         """Remove all items."""
-        for name in self.in_order():
-            self.remove(name)
+        names = self.in_order()
+        if self._tracks_single_items():
+            for name in names:
+                self.remove(name)
+            return
+        gone = dict.fromkeys(names)
+        if gone:
+            self.check_write(next(iter(gone)))
+            self.changes.update(gone)
+            self.removed.update(gone)
+            self.updated.clear()
+            self.key_order = None
+            self.resizes += 1
+
+    def _tracks_single_items(self) -> bool:
+        """Whether removing an item takes more than noting its name."""
+        if self.held or self.changes or self.deadlines or self.retyped:
+            return True
+        if self.follower is not None or self.transaction.savepoint is not None:
+            return True
+        return self.overlay is None  # the write may be one of an old level
 
     def copy(self) -> dict[Any, Any]:
         """A dict with the same items."""

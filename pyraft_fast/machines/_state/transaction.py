@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import decimal
 from collections.abc import Callable, Iterable
+from itertools import filterfalse
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Final
 
@@ -606,6 +607,18 @@ class StoreView:
             captured.append(
                 store_change(self.conversion.spare.number, dict.fromkeys(changes), {}, ())
             )
+
+    def take_cleared(self, kept: dict[str, Any]) -> None:
+        """Begin with changes from the log that remove all earlier items, and then set `kept`."""
+        transaction = self.transaction
+        flushes = transaction.rules.flushes_tables
+        if not flushes or transaction.feed is not None or asked(transaction.notes):
+            self.removed.update(self.data)  # so that `take` reports each of them
+            self.changes.update(dict.fromkeys(filterfalse(kept.__contains__, self.data)))
+        if flushes:
+            transaction.databases.change(self.title, "machines", lambda store: store.flush(True))
+            for derived in self.views:
+                derived.restart()
 
     def take(self, store: Store) -> None:
         """Store changes that come from the log."""

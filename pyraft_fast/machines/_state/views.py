@@ -72,6 +72,12 @@ class View:
                 jobs.indexing[self] = self.table.title
                 jobs.add(self._step)
 
+    def restart(self) -> None:
+        """The table has been emptied."""
+        if self._is_started:
+            self.stop()
+            self.start()
+
     def _all_steps(self, missed: set[str]) -> Iterator[None]:
         yield from self._build([*dict.keys(self.table.data)])
         self._missed = None
