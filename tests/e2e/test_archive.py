@@ -70,12 +70,13 @@ raise SystemExit(node.run())
 TOOL = [sys.executable, "-m", "pyraft_fast"]
 
 
-def tool(*words: object, status: int = 0) -> str:
+def tool(*words: object, status: int = 0, warning: str = "") -> str:
     """Run a command in a process of its own, since `restore` forks."""
     done = subprocess.run(
         [*TOOL, *map(str, words)], capture_output=True, text=True, cwd=ROOT, check=False
     )
     assert done.returncode == status, done.stderr
+    assert warning in done.stderr
     return done.stdout + done.stderr if status else done.stdout
 
 
@@ -224,6 +225,8 @@ def test_handlers_need_their_program_and_a_new_cluster_needs_a_new_archive(
     words = ["restore", archive, "--until", found(archive, "^del")[0]["time"], "--dir", new.folder]
     assert "('double'); name the program" in tool(*words, status=1)
     assert "other code for 'double'" in tool(*words, "--program", changed, status=1)
+    changed.write_text(HANDLER.replace("def double", "@(lambda handler: handler)\ndef double"))
+    tool(*words[:-1], tmp_path / "other", "--program", changed, warning="may depend on has changed")
     tool(*words, "--program", program)
     try:
         new.program = old.program

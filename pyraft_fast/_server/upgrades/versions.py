@@ -168,6 +168,7 @@ class Versions:
         self.is_lenient = False  # the same in a cluster, until this node has caught up
         self._is_comparing = False  # see `set_comparing`
         self.accepted: dict[str, Meaning] = {}  # commands that were accepted with changed code
+        self.surely_edited: set[str] = set()  # those of them that differ in code that they name
         self.on_trial: dict[str, Meaning] = {}  # see `begin_trial`
         self._leads = False
         self.databases = COUNT_FIRST  # how many this node's settings ask for
@@ -209,9 +210,10 @@ class Versions:
     def may_be_unchanged(self, key: str) -> bool:
         """Whether a foreign handler differs only in source that it does not name."""
         meaning = self.foreign.get(key)
-        if meaning is None or not meaning.source:
-            return False
-        return self._functions.find(key, meaning.without_source()) is not None
+        return meaning is not None and self._find_similar(key, meaning) is not None
+
+    def _find_similar(self, key: str, meaning: Meaning) -> Function | None:
+        return self._functions.find(key, meaning.without_source()) if meaning.source else None
 
     def begin_trial(self) -> None:
         """Let such handlers run the log. The node stalls if an entry then has another outcome."""
@@ -308,11 +310,13 @@ class Versions:
         """The function for the agreed version of a command, or None."""
         function = self._functions.find(key, meaning) if self._fits(key, meaning) else None
         if function is None and self.on_trial.get(key) == meaning:
-            function = self._functions.find(key, meaning.without_source())
+            function = self._find_similar(key, meaning)
         if function is None and (self.may_accept or self._is_compared(key)):
             function = self._functions.newest(key)
             if function is not None:
                 self.accepted[key] = meaning
+                if self._find_similar(key, meaning) is None:
+                    self.surely_edited.add(key)
         return function
 
     def _is_compared(self, key: str) -> bool:

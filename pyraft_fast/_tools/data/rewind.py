@@ -160,11 +160,17 @@ def write_moment(
                 f"the log has commands that need your program's code ({_listed(summary['missing'])}"
                 "); name the program that wrote them with --program FILE"
             )
-        if summary["changed"] and not accepts_changes:
+        if (edited := summary["surely_edited"]) and not accepts_changes:
             raise StorageError(
-                f"{player.name} has other code for {_listed(summary['changed'])} than the log was "
+                f"{player.name} has other code for {_listed(edited)} than the log was "
                 "written with. Name the program of that time, or add --accept-changes to run the "
                 "log through this one, whatever that does to the data"
+            )
+        if summary["changed"] and not accepts_changes:
+            sys.stderr.write(
+                f"warning: code that {_listed(summary['changed'])} may depend on has changed since "
+                "the log was written. If that changes what is stored, restore again with the "
+                "program of that time\n"
             )
         for index in summary["repairs"]:
             problem = f"entry {index} is a repair, and only a snapshot has the data that it chose"

@@ -70,6 +70,10 @@ class _ReplayApplier(Applier):
         """The logged commands whose code has changed since they were written."""
         return sorted(self._versions.accepted.keys() & self._versions.used.keys())
 
+    def surely_edited(self) -> list[str]:
+        """The same, without handlers that differ only in source that they may not depend on."""
+        return [key for key in self.changed() if key in self._versions.surely_edited]
+
     def superseded(self) -> list[str]:
         """The logged commands of which the program has a newer version than the log."""
         offers = self._versions.mine.offers
@@ -204,6 +208,7 @@ class Player(Engine):
             "missing": dict(applier.missing),
             "failures": applier.failures,
             "changed": applier.changed(),
+            "surely_edited": applier.surely_edited(),
             "superseded": applier.superseded(),
             "repairs": repairs,
             "has_results": bool(applier.results.state_id),
