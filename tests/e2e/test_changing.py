@@ -161,7 +161,7 @@ def test_the_check_the_probes_and_the_status_tell_releases_apart(wallets: list[W
         assert (checked.returncode, text in checked.stdout) == (status, True), checked
     first.deploy(GUESSED)
     eventually(lambda: "does not fit the data" in first.probe("/readyz"))
-    assert "If it was renamed" in first.probe("/errors.json")
+    assert "If it was renamed" in first.tool("status").stdout
     first.deploy(MIGRATING)
     eventually(lambda: first.probe("/readyz") == "ok")
     assert "waits for its migration to version 2" in first.probe("/serving")
