@@ -246,7 +246,7 @@ def test_all_groups_are_backed_up_restored_and_imported(two, tmp_path):
         for key in keys:
             client.set(key, key, ex=1000)
         client.rpush("long", *range(25_000))  # imported in pieces
-        done = tool("backup", two[1].addr, file)
+        done = tool("backup", f"{two[1].addr},{two[0].addr}", file)
         assert done.returncode == 0, done.stderr
         client.flushall()
         done = tool("import", file, "--to", two[1].addr)
