@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import dataclasses
 import operator
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable
 from copy import deepcopy
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from functools import lru_cache
 from typing import Any, Final, TypeAlias
+from uuid import UUID
 
 from pyraft_fast._native._records import new_object
 from pyraft_fast.machines._values.model_codecs import Model
@@ -14,6 +19,9 @@ from pyraft_fast.machines._values.notices import warn_underived
 
 # As in `deepcopy`: the copies by the ids of their originals, and the originals under its own id.
 Memo: TypeAlias = dict[int, Any]
+IMMUTABLE: Final = frozenset(
+    {str, int, float, bool, bytes, type(None), date, datetime, time, timedelta, Decimal, UUID}
+)
 DERIVED_DEPTH_MAX: Final = 5  # containers around a reference to a field; this also ends cycles
 
 
@@ -22,8 +30,8 @@ class CopyingModel(Model):
 
     def derive_private(self, model: Any) -> None:
         memo: Memo = {}
-        deepcopy({**vars(model)}, memo)
-        derived = deepcopy(model, {at: copy for at, copy in memo.items() if at != id(memo)})
+        copied_fields(vars(model), memo)
+        derived = deepcopy(model, dict(memo))
         try:
             derived.model_post_init(None)
         except Exception as error:
@@ -35,7 +43,7 @@ class CopyingModel(Model):
 def rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, Any]) -> Any:
     """An instance with exactly these fields, and the other attributes that its hook sets."""
     memo: Memo = {}
-    record = new_object(cls, deepcopy(fields, memo))
+    record = new_object(cls, copied_fields(fields, memo))
     try:
         hook(record)
     except Exception as error:  # it checks new values, not stored ones
@@ -49,13 +57,58 @@ def rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, An
     return record
 
 
+def copied_fields(fields: dict[Any, Any], memo: Memo) -> dict[Any, Any]:
+    """Deep copies of a dict's values. For the usual classes, `deepcopy` is several times slower."""
+    return _copied_values(fields, memo, DERIVED_DEPTH_MAX)
+
+
+def _copied_values(fields: dict[Any, Any], memo: Memo, depth: int) -> dict[Any, Any]:
+    copies = fields.copy()
+    for name, value in fields.items():
+        if type(value) not in IMMUTABLE:
+            copies[name] = _copied(value, memo, depth)
+    return copies
+
+
+def _copied(value: Any, memo: Memo, depth: int) -> Any:
+    kind: Any = type(value)
+    if kind in IMMUTABLE:
+        return value
+    if depth == 0 or id(value) in memo:  # compiled code must not recurse without a bound
+        return deepcopy(value, memo)
+    duplicate: Any
+    if kind is list:
+        duplicate = memo[id(value)] = []
+        duplicate.extend([_copied(item, memo, depth - 1) for item in value])
+    elif kind is dict:
+        duplicate = memo[id(value)] = {}
+        duplicate.update(_copied_values(value, memo, depth - 1))
+    elif _is_plain_dataclass(kind):
+        duplicate = memo[id(value)] = object.__new__(kind)
+        duplicate.__dict__.update(_copied_values(value.__dict__, memo, depth - 1))
+    else:
+        return deepcopy(value, memo)
+    memo.setdefault(id(memo), []).append(value)
+    return duplicate
+
+
+def _has_only_a_dict(cls: type) -> bool:
+    if not dataclasses.is_dataclass(cls) or hasattr(cls, "__deepcopy__"):
+        return False
+    has_slots = any(vars(base).get("__slots__") for base in cls.__mro__)
+    return cls.__dictoffset__ != 0 and not has_slots
+
+
+_is_plain_dataclass: Final = lru_cache(maxsize=1024)(_has_only_a_dict)
+
+
 def point_back(derived: dict[str, Any] | None, memo: Memo, module: str) -> Any:
     """Let the attributes that a hook has derived from copies refer to their originals.
 
     Otherwise `course.by_name["ann"].paid += 5` would change a copy of `course.climbers[0]`.
     Containers and instances of the classes in `module` are changed in place.
     """
-    if not derived:
+    if not derived or IMMUTABLE.issuperset(map(type, derived.values())):
         return derived
     originals = {id(memo[id(original)]): original for original in memo.get(id(memo), ())}
     return _with_originals(derived, originals, module, DERIVED_DEPTH_MAX)

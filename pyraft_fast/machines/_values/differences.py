@@ -11,10 +11,12 @@ import inspect
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Set
 from datetime import datetime
+from decimal import Decimal
 from enum import Enum, auto
 from functools import lru_cache
 from types import ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
+from uuid import UUID
 
 from msgspec import UNSET
 
@@ -23,7 +25,7 @@ from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.table import Table
 
-ATOMS: Final = frozenset({str, int, bool, bytes, type(None)})
+ATOMS: Final = frozenset({str, int, float, bool, bytes, Decimal, UUID, type(None)})
 SEQUENCES: Final = (list, tuple, deque)
 ABSENT: Final = object()
 # What Python and pydantic keep in an instance for themselves.
@@ -92,8 +94,10 @@ class Comparison:
         if type(given) is not type(back):
             self._compare_converted(given, back, owner)
         elif kind in ATOMS:
-            if given != back:
+            if given != back and given == given:  # NaN equals nothing
                 self._note(Change.VALUE, owner, given, back)
+        elif kind is datetime:
+            self._compare_leaves(given, back, owner)
         elif records.attribute_fields(kind) is not None:
             self._compare_records(given, back)
         elif isinstance(given, Mapping):
@@ -166,13 +170,13 @@ class Comparison:
         for name in records.attribute_fields(cls) or ():
             # Asking a model for a deprecated field would warn.
             item = vars(given).get(name, UNSET) if is_model else getattr(given, name, UNSET)
-            if item is not UNSET:  # or else it gets its default
-                other = vars(back).get(name, UNSET) if is_model else getattr(back, name, UNSET)
+            other = vars(back).get(name, UNSET) if is_model else getattr(back, name, UNSET)
+            if item is not other and item is not UNSET:  # or else it gets its default
                 self._compare(item, other, (cls, name))
-        if is_model:
-            self._compare(given.model_extra or {}, back.model_extra or {}, (cls, "model_extra"))
-            if self._counts_set and given.model_fields_set != back.model_fields_set:
-                self._note(Change.FIELDS_SET, (cls, "model_fields_set"), given, back)
+        if is_model and given.model_extra:
+            self._compare(given.model_extra, back.model_extra or {}, (cls, "model_extra"))
+        if is_model and self._counts_set and given.model_fields_set != back.model_fields_set:
+            self._note(Change.FIELDS_SET, (cls, "model_fields_set"), given, back)
         ours, theirs = _attributes(given), _attributes(back)
         for name in ours | theirs:
             pair = ours.get(name, ABSENT), theirs.get(name, ABSENT)

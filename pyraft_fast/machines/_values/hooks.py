@@ -23,6 +23,7 @@ from typing import Any, Final
 from uuid import UUID
 
 import msgspec
+from msgspec import UNSET
 
 from pyraft_fast._native._records import ModelMaker, new_object, new_object_with
 from pyraft_fast.machines._values import models
@@ -109,9 +110,11 @@ def derive_private(model: Any) -> None:
 
 def _may_refer(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
     """Whether an attribute that is no field could refer to one."""
-    return len(attributes) > len(fields) and any(
-        type(item) not in IMMUTABLE for name, item in attributes.items() if name not in fields
-    )
+    if len(attributes) > len(fields):
+        for name, item in attributes.items():
+            if type(item) not in IMMUTABLE and name not in fields:
+                return True
+    return False
 
 
 def _may_stay(assigned: Any, loaded: Any) -> bool:
@@ -171,11 +174,12 @@ class Contents:
             if (names := attribute_fields(kind)) is not None:
                 fields = {}
                 for name in names:
-                    fields[name] = getattr(part, name, msgspec.UNSET)
+                    item = fields[name] = getattr(part, name, UNSET)
+                    if type(item) not in IMMUTABLE:
+                        pending.append(item)
                 self._records.append((part, fields))
-                pending.extend(fields.values())
-                for name in models.OTHER_CONTENTS:
-                    pending.append(getattr(part, name, None))
+                if type(kind) is not type and models.is_model(kind):  # it has a metaclass
+                    pending.extend([getattr(part, name) for name in models.OTHER_CONTENTS])
             elif isinstance(part, dict):
                 self._containers.append((part, dict(part)))
                 pending.extend(part.values())
@@ -192,7 +196,7 @@ class Contents:
         """Undo all edits. A field that cannot be restored is replaced in `fields`."""
         for record, saved in self._records:
             for name, value in saved.items():
-                if getattr(record, name, msgspec.UNSET) is not value:
+                if getattr(record, name, UNSET) is not value:
                     force_field(record, name, value)
         for container, items in self._containers:
             if not _has_items(container, items):

@@ -18,7 +18,7 @@ from pyraft_fast.machines._values import models, notices, records
 from pyraft_fast.machines._values.differences import ABSENT, Change, Comparison, Difference
 
 FIRST_VALUES: Final = 64  # of each declared type, which are all checked
-SAMPLE_STRIDE: Final = 251  # a prime, so that no regular pattern of calls hides one of them
+SAMPLE_STRIDE: Final = 509  # a prime, so that no regular pattern of calls hides one of them
 EARLIER_VALUES_MAX: Final = 1000  # comparisons for telling stale attributes from changed ones
 PLAIN: Final = (list, dict, str, int)
 

@@ -109,3 +109,12 @@ def test_a_change_to_what_the_hook_sets_is_reported(is_new: bool, caplog) -> Non
     assert not caplog.messages
     run(lambda m: m.t.setdefault(1, Account()).history.append("paid"))
     assert caplog.messages == ["Account does not declare 'history', so that is not stored"]
+
+
+@pytest.mark.parametrize("kind", [Order, ModelOrder])
+def test_the_log_of_release_0_8_keeps_its_effect(kind: Any) -> None:
+    """A handler's call runs on every node, so the change must be lost there too."""
+    run = Bench(machine({"t": dict[int, kind]}), level=8)
+    run(lambda m: m.t.update({1: kind(lines=[Line(1)])}))
+    run(lambda m: m.t[1].lookup.get().append(Line(2)))
+    assert run(lambda m: m.t[1].lines) == [Line(1)]
