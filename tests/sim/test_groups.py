@@ -65,6 +65,7 @@ def play(monkeypatch, scene):
 
     def run(pair):
         for group in pair.groups:
+            group.shape.loss = 0.0  # a lost heartbeat could change the leader
             group.found()
         pair.wait("both groups join", pair.is_at_rest)
         leaders = [group.leader() for group in pair.groups]

@@ -68,6 +68,7 @@ def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it(
     """A new consensus process does not yet know that the applied entries are committed."""
     with Scene(3, segment_bytes=4096, tail_entries=0, log_max=1000) as scene:
         leader, (node, other) = scene.leader(), scene.followers()
+        scene.until(lambda: not leader.service.readiness.why_not())  # or the writes share an entry
         leader.disk_delay = other.disk_delay = (0.5, 0.5)
         node.disk_delay = (0.0, 0.0)  # it writes all entries before any is committed
         harness, clients = scene.simulation.world.harness, scene.simulation.clients
@@ -96,6 +97,7 @@ def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it
     with Scene(3, segment_bytes=4096, tail_entries=0, tail_bytes_max=0) as scene:
         leader, (node, _) = scene.leader(), scene.followers()
         harness, clients = scene.simulation.world.harness, scene.simulation.clients
+        scene.until(lambda: not leader.service.readiness.why_not())  # or the writes share an entry
         paused = node.pause("serving")
         for turn in range(3):
             scene.cut_off(node)
