@@ -79,8 +79,8 @@ RELEASED: Final[list[Bug]] = [
         "the declaration of a repair waits behind the writes of its node",
         (
             "_server.repair.repair:Repair._declare",
-            "self._link.propose_control([REPAIR, *declaration])",
-            "self._host.engine._service.shard.proposer.write_ahead([REPAIR, *declaration], "
+            "self._link.propose_control(declaration.words())",
+            "self._host.engine._service.shard.proposer.write_ahead(declaration.words(), "
             "__import__('pyraft_fast')._commands.state.agreement.SYSTEM_OFFSET)",
         ),
         seeds=52,

@@ -245,7 +245,7 @@ ANSWERS: Final[list[Bug]] = [
     bug(
         "dice-of-the-process",
         "random commands draw from the node's own dice, not from the entry's",
-        (f"{_APPLIER}rng", "self._rng.seed(seed)", "self._rng.seed(seed ^ self.incarnation)"),
+        (f"{_APPLIER}rng", ".seed, stream)", ".seed, stream ^ self.incarnation)"),
         seeds=10,
     ),
 ]

@@ -198,6 +198,7 @@ class Chief(Driver):
         self._host = self.disk = self.sender = self.receiver = self._wal = self._server = quiet
         self._notice = self._ticks = self.snapshot_fetcher = self.clock = self.disk_space = quiet
         self._silence = quiet
+        self.callers = {}
         self._serving = process.parent
         self.publisher = process.publisher
         self.raft = rules
