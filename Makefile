@@ -11,7 +11,7 @@ ARGS ?=
 BIN = $(VENV)/bin
 # setup.py compiles some modules of these packages, and inlines their constants and those of
 # _limits.py.
-PACKAGES = _calling _commands _commands/* _consensus _consensus/* _ipc _native _raft _rdb _server _server/* _storage machines/* machines/*/* protocol
+PACKAGES = _calling _commands _commands/* _consensus _consensus/* _ipc _legacy/machines _native _raft _rdb _server _server/* _storage machines/* machines/*/* protocol
 COMPILED = pyraft_fast/_limits.py $(wildcard $(PACKAGES:%=pyraft_fast/%/*.py) $(PACKAGES:%=pyraft_fast/%/*.pxd))
 SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*.*) $(COMPILED)
 

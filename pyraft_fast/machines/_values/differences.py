@@ -209,6 +209,8 @@ class Comparison:
         if isinstance(given, datetime) and given.utcoffset() is not None:
             # In the hour that a zone repeats, times of two zones are never equal.
             is_equal = back.utcoffset() is not None and not given - back
+        elif isinstance(given, datetime):
+            is_equal = (given, given.fold) == (back, back.fold)
         elif isinstance(given, Enum | type | ModuleType):
             is_equal = False
         elif inspect.isroutine(given) or isinstance(given, Iterator):

@@ -29,7 +29,6 @@ from pyraft_fast.machines._values.codecs import (
     RecordCodec,
     TupleCodec,
 )
-from pyraft_fast.machines._values.differences import Comparison
 from pyraft_fast.machines._values.equality import is_same
 from pyraft_fast.machines._values.foreign import Custom, Foreign
 from pyraft_fast.machines._values.iterators import drained, listed
@@ -104,18 +103,27 @@ class Revised(Custom):
         return self._lower_for_peer(self.former, value, purpose)
 
     def _lower_for_peer(self, former: Foreign, value: Any, purpose: Purpose) -> Any:
+        """The former form is exact if what pydantic makes of it has the same data in our own."""
+
+        def own_data(some: Any) -> Any:
+            return plain(self._own.lower(some, purpose))
+
         reading = INNER_ARGUMENT if purpose.is_call else RETURN
+        candidates: dict[str, Any] = {}  # by the text of those data, which tells 1 from True
         try:
-            own = plain(self._own.lower(value, purpose))
-            expected = self._lift_own(plain(own), reading)
+            own = own_data(value)
+            for data in self._former_forms(former, value, own, purpose):
+                with suppress(Exception):  # a validator may raise anything
+                    if not is_marked(data):
+                        back = self._lift_former(former, plain(data), reading)
+                        candidates[repr(own_data(back))] = data
+                if repr(own) in candidates:
+                    return data
+            # The value may not have its declared classes yet, like a dict in place of a model.
+            arrived = own_data(self._own.lift(plain(own), reading))
         except REFUSALS:  # pydantic may take it, as it does a dict for one of several dataclasses
             return former.lower(value, purpose)
-        for data in self._former_forms(former, value, own, purpose):
-            with suppress(Exception):  # a validator may raise anything
-                back = self._lift_former(former, plain(data), reading)
-                if not (is_marked(data) or Comparison(expected, back, purpose.is_call).differences):
-                    return data
-        return EXACT, own
+        return candidates.get(repr(arrived), (EXACT, own))
 
     def _former_forms(
         self, former: Foreign, value: Any, own: Any, purpose: Purpose

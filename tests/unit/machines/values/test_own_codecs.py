@@ -4,8 +4,10 @@ import sys
 from collections import OrderedDict
 from collections.abc import Generator, Iterable
 from dataclasses import make_dataclass
+from datetime import datetime
 from decimal import Decimal
 from enum import Enum
+from http import HTTPStatus
 from math import inf
 from types import ModuleType
 from typing import IO, Annotated, Any, Literal, NamedTuple, TypeVar, Union
@@ -85,6 +87,8 @@ def test_an_iterator_is_read_once(way):
         (Iterable[Any], ["@exact", [1]]),
         (list[Payment | object], [None, Payment(1), 1]),
         (Iterable[IO[bytes] | bytes], [b"\xff"]),
+        (Iterable[datetime], [datetime(2026, 10, 25, 2, 30, fold=1)]),
+        (Iterable[int | HTTPStatus], [HTTPStatus.OK, 200]),
         (Open, Open(extra=True)),
         (
             TypeAliasType("Lookup", dict[K, V], type_params=(V, K))[Decimal, str],
