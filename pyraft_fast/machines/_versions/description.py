@@ -7,9 +7,11 @@ programs. An entry says which kind it has, and is compared with that kind alone.
 
 from __future__ import annotations
 
+import re
 from functools import cached_property
 
 from pyraft_fast.machines._classes.shape import Shape
+from pyraft_fast.machines._values.places import homes_in, spellings_of
 from pyraft_fast.machines._values.traits import holds_secret
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.first_defaults import constant_defaults
@@ -33,6 +35,15 @@ class Description:
         # The fields whose values may lack a default, and those where it is a generated one.
         self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
         self.with_generated = [name for name, form in forms.items() if form.has_generated]
+
+    def proper_paths(self, path: str) -> list[str]:
+        """The path of a removed field, which follows the home of its class; see `places`."""
+        field = re.split(r"[.[]", path)[0]
+        form = self.shape.value_forms.get(field)
+        if form is None or self.is_former or path == field or not homes_in(form.codec):
+            return [path]
+        start = field + "[]" * (field in self.shape.tables)
+        return [start + inner for inner in spellings_of(form.codec, path[len(start) :])] or [path]
 
     @cached_property
     def checksum(self) -> int:

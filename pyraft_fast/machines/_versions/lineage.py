@@ -246,9 +246,10 @@ class Lineage:
                 removed |= release.evolution(name, entry).removed
         gone = {*release.schema}.union(*(record_fields(*pair) for pair in release.schema.items()))
         return {
-            path: described
+            proper: described
             for path, described in removed.items()
-            if path not in gone and re.split(r"[.[]", path)[0] not in migrated
+            for proper in self._to_record(release).proper_paths(path)
+            if proper not in gone and re.split(r"[.[]", path)[0] not in migrated
         }
 
     def _withdrawn(self, release: Release) -> dict[str, Labels]:

@@ -253,6 +253,13 @@ def test_classes_that_contain_each_other_are_described_once_and_checked(web, cou
     assert b"secret" not in raw(release(web(31)[0], run, drops=["t[].children[].note"]))
 
 
+def test_a_removed_field_gets_one_path_when_its_type_grows_large(web):
+    first = web(3, ("note", str))[0]
+    run = release(web(3)[0], holding(first, first([])))
+    assert len(run.lineage.entry.removed) == 2
+    assert [*release(web(10)[0], run).lineage.entry.removed] == ["t[].children[].note"]
+
+
 def test_a_path_that_spells_out_a_recursion_is_reported(web, caplog):
     release(web(1)[0], drops=["t[].children[].note"])
     assert "write 't[].note'" in caplog.text
