@@ -64,7 +64,7 @@ def sample(rng: random.Random, kind: Any, depth: int = 0) -> Any:
             for name, hint in get_type_hints(kind, include_extras=True).items()
             if name in kind.__required_keys__ or ".Required[" in repr(hint) or is_given()
         }
-    if not isinstance(kind, type):
+    if not isinstance(kind, type) or kind is BaseModel:
         raise ValueError(f"{kind} is unknown")
     if issubclass(kind, BaseModel):
         kind.model_rebuild()

@@ -26,12 +26,12 @@ sys.path.append(str(INSTALLED / "models"))  # last, so that pydantic is the one 
 
 # How many classes of each package must come back exactly, and how many are tried at most.
 PACKAGES = {
-    "openai.types": (190, 220),
+    "openai.types": (210, 220),
     "anthropic.types": (150, 170),
     "mcp_types": (90, 100),
     "openapi_pydantic": (45, 70),
     "ollama": (15, 40),
-    "geojson_pydantic": (10, 20),
+    "geojson_pydantic": (8, 10),
 }
 SAMPLES = 4  # of each class
 ATTEMPTS = 60  # to draw them

@@ -163,7 +163,8 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
         for step in steps_of(codec):
             for text in filter(rest.startswith, {step.path, step.path and step.label}):
                 pending.append((step.codec, rest[len(text) :], path + step.path, outer, is_proper))
-    return found
+    # The path may also lead to a class whose home is elsewhere, and whose field is not meant.
+    return {given: True} if found.get(given) else found
 
 
 @lru_cache(maxsize=1024)

@@ -8,6 +8,7 @@ programs. An entry says which kind it has, and is compared with that kind alone.
 from __future__ import annotations
 
 import re
+from collections.abc import Container
 from functools import cached_property
 
 from pyraft_fast.machines._classes.shape import Shape
@@ -36,14 +37,15 @@ class Description:
         self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
         self.with_generated = [name for name, form in forms.items() if form.has_generated]
 
-    def proper_paths(self, path: str) -> list[str]:
+    def proper_paths(self, path: str, removed: Container[str]) -> list[str]:
         """The path of a removed field, which follows the home of its class; see `places`."""
         field = re.split(r"[.[]", path)[0]
         form = self.shape.value_forms.get(field)
         if form is None or self.is_former or path == field or not homes_in(form.codec):
             return [path]
         start = field + "[]" * (field in self.shape.tables)
-        return [start + inner for inner in spellings_of(form.codec, path[len(start) :])] or [path]
+        found = [start + inner for inner in spellings_of(form.codec, path[len(start) :])]
+        return [proper for proper in found if proper in removed] or found or [path]
 
     @cached_property
     def checksum(self) -> int:

@@ -248,7 +248,7 @@ class Lineage:
         return {
             proper: described
             for path, described in removed.items()
-            for proper in self._to_record(release).proper_paths(path)
+            for proper in self._to_record(release).proper_paths(path, removed)
             if proper not in gone and re.split(r"[.[]", path)[0] not in migrated
         }
 

@@ -64,7 +64,7 @@ def test_an_answer_that_loses_its_type_is_logged(shop, caplog):
     assert [*shop[Till].pair()] == [1, "a"]
     assert "plain data" not in caplog.text
     assert (shop[Till].total(), shop[Till].pay()) == ("9.50", {"total": "9.50"})
-    first, second = (line for line in caplog.messages if "a Decimal is" in line)
+    first, second = (line for line in caplog.messages if "a Decimal comes back" in line)
     assert "total" in first and "pay" in second
 
 

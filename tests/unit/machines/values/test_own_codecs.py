@@ -255,7 +255,8 @@ def test_classes_that_contain_each_other_are_described_once_and_checked(web, cou
 
 def test_a_removed_field_gets_one_path_when_its_type_grows_large(web):
     first = web(3, ("note", str))[0]
-    run = release(web(3)[0], holding(first, first([])))
+    run = holding(first, first([]))
+    run = release(web(3)[0], run)
     assert len(run.lineage.entry.removed) == 2
     assert [*release(web(10)[0], run).lineage.entry.removed] == ["t[].children[].note"]
 

@@ -118,7 +118,7 @@ def test_an_attribute_that_an_argument_loses_is_logged(caplog) -> None:
     assert not caplog.messages
     ride.terminal = "T2"
     ValueType(Airport, "an argument").plain(ride)
-    assert caplog.messages == ["Airport does not declare 'terminal', so that is not stored"]
+    assert caplog.messages == ["Airport does not declare 'terminal', so that is not sent"]
 
 
 def test_whatever_is_not_stored_as_it_was_given_is_logged(caplog) -> None:
