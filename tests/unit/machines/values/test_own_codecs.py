@@ -4,8 +4,10 @@ import sys
 from collections import OrderedDict
 from collections.abc import Generator, Iterable
 from dataclasses import make_dataclass
+from datetime import datetime
 from decimal import Decimal
 from enum import Enum
+from http import HTTPStatus
 from math import inf
 from types import ModuleType
 from typing import IO, Annotated, Any, Literal, NamedTuple, TypeVar, Union
@@ -85,6 +87,8 @@ def test_an_iterator_is_read_once(way):
         (Iterable[Any], ["@exact", [1]]),
         (list[Payment | object], [None, Payment(1), 1]),
         (Iterable[IO[bytes] | bytes], [b"\xff"]),
+        (Iterable[datetime], [datetime(2026, 10, 25, 2, 30, fold=1)]),
+        (Iterable[int | HTTPStatus], [HTTPStatus.OK, 200]),
         (Open, Open(extra=True)),
         (
             TypeAliasType("Lookup", dict[K, V], type_params=(V, K))[Decimal, str],
@@ -247,6 +251,14 @@ def test_classes_that_contain_each_other_are_described_once_and_checked(web, cou
     assert [*run.lineage.entry.removed] == ["t[].children[].note"]
     assert b"secret" in raw(run)
     assert b"secret" not in raw(release(web(31)[0], run, drops=["t[].children[].note"]))
+
+
+def test_a_removed_field_gets_one_path_when_its_type_grows_large(web):
+    first = web(3, ("note", str))[0]
+    run = holding(first, first([]))
+    run = release(web(3)[0], run)
+    assert len(run.lineage.entry.removed) == 2
+    assert [*release(web(10)[0], run).lineage.entry.removed] == ["t[].children[].note"]
 
 
 def test_a_path_that_spells_out_a_recursion_is_reported(web, caplog):
