@@ -6,7 +6,7 @@ import ast
 from collections.abc import Iterator
 from typing import Final
 
-from pyraft_fast._commands.sources.modules import Place, SourceModule, Variable
+from pyraft_fast._commands.sources.modules import FUNCTIONS, Place, SourceModule, Variable
 from pyraft_fast._commands.sources.names import Names
 
 # Other methods of libraries do not count, or all code that shares a logger would be one handler.
@@ -16,6 +16,7 @@ CHANGING_METHODS: Final = frozenset(
         "remove", "reverse", "setdefault", "sort", "update",
     }
 )  # fmt: skip
+LOOKUP_METHODS: Final = frozenset({"get", "items", "setdefault", "values"})  # they copy nothing
 # What follows the name of a function or class in a module that may change it. Most only call it.
 AFTER_DEFINITION: Final = r"\.|\s*=| as |, ['\"]"
 
@@ -81,13 +82,60 @@ def may_change(names: Names, variable: Variable, module: SourceModule, use: ast.
     if isinstance(module.parents[chain[-1]], ast.Expr):  # as in `settings.load(3)`
         is_class = any(isinstance(binding, ast.ClassDef) for binding in variable.bindings)
         return is_class or _is_own_object(names, variable)
+    call = receiving_call(module, use)
+    if call is not None and getattr(call.func, "id", "") == "setattr" and call.args[:1] == [use]:
+        return True
     if all(isinstance(value, (ast.Constant, ast.Tuple)) for value in _values(variable)):
         return False
-    if (call := receiving_call(module, use)) is None:
+    if call is None:
         return _has_changing_method(module, use)
     is_own = any(isinstance(target, Variable) for target in names.resolve(module, call.func))
-    is_for_effect = isinstance(module.parents[call], ast.Expr) or is_decorator(module, call)
-    return is_for_effect and (is_own or getattr(call.func, "id", "") == "setattr")
+    return is_own and (isinstance(module.parents[call], ast.Expr) or is_decorator(module, call))
+
+
+def indirect_writes(names: Names, variable: Variable, uses: list[Place]) -> Iterator[Place]:
+    """The names through which a variable's object, or a part of it, is written elsewhere.
+
+    For `RATES`, that is `eu` in `eu = RATES["eu"]; eu["books"] = 7`. It is also `rates` in
+    `rates()["us"] = {}`, if that function returns `RATES`. A cached function holds its own result.
+    """
+    aliases = [variable] if _is_cached(variable) else []
+    for module, use in uses:
+        aliases += _aliases(module, chain_from(module, use))
+    aliases = list(dict.fromkeys(aliases))
+    for alias in aliases:  # it grows
+        is_getter = any(isinstance(binding, FUNCTIONS) for binding in alias.bindings)
+        for module, use in names.uses(alias):
+            chain = chain_from(module, use)
+            if len(chain) > 1 and is_written(module, use):
+                yield module, use
+            elif chain := chain[1:] if is_getter else chain:
+                aliases += [one for one in _aliases(module, chain) if one not in aliases]
+
+
+def _is_cached(variable: Variable) -> bool:
+    functions = [binding for binding in variable.bindings if isinstance(binding, FUNCTIONS)]
+    return any("cache" in ast.unparse(one) for found in functions for one in found.decorator_list)
+
+
+def _aliases(module: SourceModule, chain: list[ast.AST]) -> list[Variable]:
+    """The variables that get a chain's object or a part of it, or the function that returns it."""
+    calls = [link for link in chain[1:] if isinstance(link, ast.Call)]
+    if any(getattr(call.func, "attr", "") not in LOOKUP_METHODS for call in calls):
+        return []
+    match module.parents[chain[-1]]:
+        case ast.Assign(targets, value) if value is chain[-1]:
+            return _bound_by(module, targets)
+        case ast.AnnAssign(target, value=source) | ast.For(target, source) if source is chain[-1]:
+            return _bound_by(module, [target])
+        case ast.Return() if isinstance(function := next(module.scopes(chain[-1])), FUNCTIONS):
+            return [module.defined_by(function)]
+    return []
+
+
+def _bound_by(module: SourceModule, targets: list[ast.expr]) -> list[Variable]:
+    found = [node for target in targets for node in ast.walk(target) if isinstance(node, ast.Name)]
+    return [module.variable(node) for node in found if isinstance(node.ctx, ast.Store)]
 
 
 def _values(variable: Variable) -> list[ast.AST]:

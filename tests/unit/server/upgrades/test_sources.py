@@ -63,6 +63,8 @@ FOLLOWED = {
     "node's method": [handler(f"class Mine(raft.RaftNode):\n {ADD}", "return node.add()")],
     "node's field": [handler("def main():\n n = raft.RaftNode('777')\n n.fee = 100", "node.fee")],
     "closure's variable": ["def make():\n fee = 100\n return lambda *_: fee\nrun = make()"],
+    "changed copy": [handler("FEES = {'a': 100}\nown = FEES.copy()\nown['a'] = 777", "FEES")],
+    "changed result": [handler("def new(): return [100]\nnew().append(777)", "return new()")],
     "shared logger": [
         handler("import logging\nlog = logging.getLogger()\nlog.info(777)", "log.info(100)")
     ],
@@ -83,6 +85,19 @@ BY_STATEMENT = {
     "plugin": [handler(REGISTRY, "return STEPS['add']()"), "", f"import jobs\n@jobs.step\n{ADD}"],
     "item": [handler("FEES = {}\nFEES['a'] = 100", "return FEES['a']")],
     "item of an alias": [handler("FEES = {}\nfees = FEES\nfees['a'] = 100", "return FEES['a']")],
+    "alias of a part": [handler("FEES = {'eu': {}}\neu = FEES['eu']\neu['a'] = 100", "FEES")],
+    "parts in a loop": [handler("FEES = {}\nfor _, of in FEES.items(): of.append(100)", "FEES")],
+    "getter": [
+        handler("FEES = {}\ndef fees(): return FEES", "return FEES['a']"),
+        "",
+        "import jobs\njobs.fees()['a'] = 100",
+    ],
+    "cached registry": [
+        handler("@functools.cache\ndef table(): return {}", "return table()['add']()"),
+        "",
+        f"import jobs\ndef step(f): jobs.table()[f.__name__] = f\n@step\n{ADD}",
+    ],
+    "setattr of a class": [handler("class A: pass\nfor n in [100]: setattr(A, 'n', n)", "A.n")],
     "filled list": [handler("FEES = []\ndef fill(to): to.append(100)\nfill(FEES)", "return FEES")],
     "global": [handler("def use(fee):\n global FEE\n FEE = fee\nuse(100)", "return FEE")],
     "patched constant": [handler("FEE = 1", "return FEE"), "", "import jobs\njobs.FEE = 100"],
