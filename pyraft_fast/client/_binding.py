@@ -4,7 +4,8 @@ An address may lead to another cluster at any time, for example after its node h
 So every greeting asks for the node's identity, and a client skips the nodes of other clusters.
 
 A restore also makes another cluster, which clients must follow. They do so when most of their
-addresses lead to it. A silent address is no vote for a change, since it may only be cut off.
+addresses lead to it, unless their own cluster still serves. A silent address is no vote for a
+change, since it may only be cut off.
 """
 
 from __future__ import annotations
@@ -28,13 +29,15 @@ class NodeIdentity(NamedTuple):
     group: str  # its Raft cluster; without groups, that is `cluster`
     nid: str
     member_count: int
+    is_serving: bool = False  # it knows a leader
 
     @classmethod
     def from_hello(cls, reply: Any) -> NodeIdentity | None:
         """Read the reply to `IDENTIFY`. None if the node has no cluster, or does not say."""
         if not isinstance(reply, dict) or not reply.get("cluster"):
             return None
-        return cls(reply["cluster"], reply["group"], reply["node"], reply["members"])
+        is_serving = bool(reply["serving"])
+        return cls(reply["cluster"], reply["group"], reply["node"], reply["members"], is_serving)
 
     @classmethod
     def from_info(cls, text: str) -> NodeIdentity | None:
@@ -94,10 +97,13 @@ class ClusterBinding:
         of the `given` ones are enough, if no node of the old cluster answers.
         """
         before = self.cluster
-        is_alive = any(map(before.recognizes, census.values()))
+        own_nodes = [one for one in census.values() if before.recognizes(one)]
         if self._is_fixed or before.recognizes(node):
             return
-        has_most_given = not is_alive and majority(census, given) == node.cluster
+        # Then its other members have moved. A lone node proves nothing, since it always serves.
+        if any(one.is_serving and one.member_count > 1 for one in own_nodes):
+            return
+        has_most_given = not own_nodes and majority(census, given) == node.cluster
         if has_most_given or majority(census, known) == node.cluster:
             self.cluster = KnownCluster(node.cluster)
             self._warned.clear()

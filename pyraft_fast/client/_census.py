@@ -56,7 +56,11 @@ def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) ->
 def take_census(
     state: ClusterState, addresses: Collection[Address], answered: Census, seconds: float
 ) -> Census:
-    """Ask the addresses that have not `answered` yet, all at once, until a majority agrees."""
+    """Ask the addresses that have not `answered` yet, all at once, until a majority agrees.
+
+    A majority for another cluster is not enough, since the client's own may still serve.
+    """
+    own_ids = state.binding.cluster.ids
     census = dict(answered)
     answers: queue.SimpleQueue[tuple[Address, NodeIdentity | None]] = queue.SimpleQueue()
 
@@ -78,7 +82,8 @@ def take_census(
             address, node = answers.get(timeout=max(0.0, deadline - time.monotonic()))
             if node is not None:
                 census[address] = node
-            if majority(census, addresses):
+            leading = majority(census, addresses)
+            if leading and (leading in own_ids or not own_ids):
                 break
     return census
 

@@ -85,8 +85,13 @@ def _identity(connection: Connection) -> dict[str, object]:
     cluster = group
     if front.gate.mode == "cluster":
         cluster = "" if groups is None else groups.cluster
-    count = len(members.members)
-    return {"cluster": cluster, "group": group, "node": front.host.nid, "members": count}
+    return {
+        "cluster": cluster,
+        "group": group,
+        "node": front.host.nid,
+        "members": len(members.members),
+        "serving": int(front.proposer.serving),
+    }
 
 
 def _greet(connection: Connection, words: Words) -> Map:

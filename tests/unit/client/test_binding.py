@@ -150,6 +150,15 @@ def test_a_change_needs_most_addresses(answers: str, given_count: int, cluster: 
     assert binding.cluster.ids == {cluster}
 
 
+@pytest.mark.parametrize("member_count, cluster", [(3, "o"), (1, "n")])
+def test_a_client_stays_with_a_cluster_that_still_serves(member_count: int, cluster: str) -> None:
+    nodes = [NodeIdentity("n", "n", nid, 2, is_serving=True) for nid in "12"]
+    nodes.append(NodeIdentity("o", "o", "3", member_count, is_serving=True))
+    binding = ClusterBinding("o")
+    binding.reconsider(nodes[0], dict(zip(ADDRESSES, nodes, strict=True)), ADDRESSES, ADDRESSES)
+    assert binding.cluster.ids == {cluster}
+
+
 def test_a_tie_goes_to_the_larger_cluster() -> None:
     nodes = NodeIdentity("new", "new", "1", 1), NodeIdentity("old", "old", "2", 3)
     assert favourite(dict(zip(ADDRESSES, nodes, strict=False))) == "old"
