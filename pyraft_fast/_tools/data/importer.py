@@ -33,6 +33,10 @@ PAUSE_SECONDS: Final = 1.0  # between rounds; longer if the last round took long
 POLL_SECONDS: Final = 0.05
 DELETE_DELAY_SECONDS: Final = 5  # time to press Ctrl-C before --delete removes anything
 EXAMPLES_SHOWN: Final = 3
+PREFER_BACKUP: Final = (
+    "the source is pyraft-fast: if it has handlers, import a backup of it instead. Its Redis port "
+    "hides keys that hold None, and below level 9 it turns the values in records into text"
+)
 DESCRIPTION: Final = """\
 Copy keys, their deadlines and functions into a running cluster. The source is a running Redis or
 Valkey, an RDB file, an AOF file or folder, or a backup. Files may be gzipped. Keys with the same
@@ -80,6 +84,8 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             with ImportSource(named._replace(password=password)) as source:
                 if warning := clock_warning(source, target.client(0)):
                     progress.warn(warning)
+                if source.is_pyraft_fast():
+                    progress.warn(PREFER_BACKUP)
                 removed = _copy_server(source, target, args, progress)
         else:
             removed = 0

@@ -71,6 +71,11 @@ class ImportSource:
             raise ReplyError(f"{self.place} answers {words[0]}: {reply}")
         return reply
 
+    def is_pyraft_fast(self) -> bool:
+        """Whether the server is one of our nodes."""
+        (info,) = self.ask_all([["INFO", "raft"]])
+        return isinstance(info, bytes) and b"raft_node_id:" in info
+
     def ask_all(self, commands: Sequence[Sequence[Any]]) -> list[Any]:
         """Pipeline commands and return their replies, including errors."""
         try:

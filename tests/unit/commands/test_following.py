@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 from typing import Any
@@ -13,6 +14,7 @@ from pyraft_fast._tools.data.deadlines import clock_warning
 from pyraft_fast._tools.data.rounds import Copier
 from pyraft_fast._tools.data.source import ImportSource, read_url
 from tests.unit.rdb.local import LocalTarget
+from tests.unit.server.fake import running
 
 
 @pytest.fixture(params=["+pexpiretime", "-pexpiretime"], ids=["redis 7", "redis 6"])
@@ -53,3 +55,11 @@ def test_clocks_that_disagree_are_reported(source: ImportSource) -> None:
     same: Any = SimpleNamespace(command=source.ask)
     assert "too early" in clock_warning(source, ahead)
     assert not clock_warning(source, same)
+
+
+def test_only_our_own_nodes_count_as_pyraft_fast(source: ImportSource, tmp_path: Path) -> None:
+    assert not source.is_pyraft_fast()
+    with running(tmp_path) as node:
+        url = f"redis://127.0.0.1:{node.engine.where.port}"
+        with ImportSource(read_url(url)) as ours:
+            assert ours.is_pyraft_fast()
