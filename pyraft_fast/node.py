@@ -367,12 +367,12 @@ class RaftNode(NodeContextManager):
         reply = self.store.tracker.call(HandlerRun, self, words)
         if reply is not NotImplemented:
             return reply
+        name = words_of(words[:1])[0].lower()
+        if not is_callable_from_script(name):  # such as a handler, which may take a bool
+            numbered = tuple(int(word) if isinstance(word, bool) else word for word in words)
+            return self.propose(words_of(numbered))
         command = words_of(words)
-        reply = self.propose(command)
-        name = command[0].lower()
-        if not is_callable_from_script(name):
-            return reply
-        return plain_reply(reply, record_depth_of(name, command))
+        return plain_reply(self.propose(command), record_depth_of(name, command))
 
     def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
         """Run a command through the log or as a read, depending on its flags.

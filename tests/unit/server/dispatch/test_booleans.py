@@ -18,6 +18,7 @@ def test_a_parameter_can_be_a_bool():
         answers = [cluster.send("drop", word) for word in (1, "0", "True", "false")]
         assert answers == ["True", "False", "True", "False"]
         assert (cluster.send("drop"), cluster.command("drop", True)) == ("False", "True")
+        assert cluster.node.call("drop", True) == "True"
         with pytest.raises(CommandError, match="force must be 1, 0, true or false, not 'no'"):
             cluster.send("drop", "no")
 
