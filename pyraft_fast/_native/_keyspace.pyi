@@ -37,6 +37,7 @@ def asked(tracker: KeyTracker) -> bool: ...
 def storable_key(key: object, is_inner: bool = True, /) -> bool: ...
 
 MACHINE_ADVICE: Final[str]
+CONTROLS: Final[frozenset[str]]
 
 @final
 class SlotGuard:

@@ -55,7 +55,7 @@ LAYERS: dict[str, set[str]] = {
     | {"_server", "_server.tasks", "_server.zookeeper"},
     "_deferred": {"node"},
     "raft": {"_commands", "_config", "_config.files", "_deferred", "_storage", "common"}
-    | {"_node", "_server", "_server.sharding", "machines", "node"},
+    | {"_node", "_server", "_server.sharding", "machines", "node", "protocol"},
     "log": {"_storage"},
     "resp": {"protocol"},
     "storage": {"_storage"},

@@ -11,6 +11,7 @@ import pytest
 from pyraft_fast import raft
 from pyraft_fast._commands.state import full_checks
 from pyraft_fast._server.digests import check_scheduler
+from pyraft_fast._server.snapshots.replay_cost import ReplayCost
 from pyraft_fast._tools.console.status import PROBLEMS
 from tests.sim.cluster import Cluster
 
@@ -146,7 +147,9 @@ def test_an_enum_is_its_value_on_a_node_that_restarts_before_the_check(cluster):
 
 
 @pytest.mark.parametrize("value", ["date", "cycle"])
-def test_the_advice_about_an_unstorable_value_works(cluster, value):
+def test_the_advice_about_an_unstorable_value_works(cluster, value, monkeypatch):
+    # Checking a cycle takes real time, which would make a snapshot due on a slow host.
+    monkeypatch.setattr(ReplayCost, "seconds", lambda self: 0.0)
     client = cluster.client()
     client.call("put", 100, value)
     cluster.run_until(lambda: all(node.info["values_unstorable"] for node in cluster.nodes))

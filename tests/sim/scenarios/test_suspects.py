@@ -61,7 +61,7 @@ def test_different_handlers_do_not_cost_a_node_either() -> None:
 
 def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair() -> None:
     def slip(node: Any, words: Any) -> None:
-        node.data.setdefault("sailings", {str(at): {"day": 1} for at in range(200)})
+        node.data.setdefault("sailings", {str(at): {"day": 1} for at in range(1100)})
         if words[1:]:
             node.data["sailings"]["50"]["stops"] = {"a set"}
 
