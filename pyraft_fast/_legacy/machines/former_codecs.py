@@ -92,7 +92,8 @@ def former_shape(shape: Shape) -> Shape:
     defaults = dict(shape.defaults)
     for name, stored in shape.defaults.items():
         if fields[name] is not shape.fields[name] and not fields[name].is_simple:
-            with suppress(msgspec.ValidationError, TypeError):  # that release would not start
+            # That release would not start. pydantic has a RuntimeError for a quoted name.
+            with suppress(msgspec.ValidationError, TypeError, RuntimeError):
                 default = shape.fields[name].fetch(stored)
                 defaults[name] = encode(fields[name].root.lower(default, TRIAL))  # it never warns
     return shape._replace(

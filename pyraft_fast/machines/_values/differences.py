@@ -8,6 +8,7 @@ attributes that are not fields. But a value may become its declared type if that
 from __future__ import annotations
 
 import inspect
+import itertools
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Set
 from datetime import datetime
@@ -213,6 +214,11 @@ class Comparison:
             is_equal = (given, given.fold) == (back, back.fold)
         elif isinstance(given, Enum | type | ModuleType):
             is_equal = False
+        elif inspect.isroutine(given) and hasattr(given, "__self__"):  # as `self.lines.append`
+            self._compare(given.__self__, back.__self__, owner)
+            return
+        elif isinstance(given, itertools.count):
+            is_equal = repr(given) == repr(back)
         elif inspect.isroutine(given) or isinstance(given, Iterator):
             is_equal = True  # nothing can tell
         elif is_comparable(given):
@@ -236,7 +242,7 @@ class Comparison:
 
 def _is_equivalent(given: Any, back: Any) -> bool:
     """Whether leaves of different classes are equal, like 1 and 1.0, or a member and its value."""
-    if (type(given) is bool) != (type(back) is bool):
+    if given is None or (type(given) is bool) != (type(back) is bool):
         return False
     if isinstance(back, Enum):
         back = back.value

@@ -138,6 +138,8 @@ def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
         return False
     if origin is not other_origin and not (origin in UNIONS and other_origin in UNIONS):
         return False
+    if origin in UNIONS and [*map(_is_quoted, args)] != [*map(_is_quoted, other_args)]:
+        return False  # only a union with a quoted alternative is stored with tags
     if origin is Annotated:
         if repr(args[1:]) != repr(other_args[1:]):  # a `Field` equals only itself
             return False
@@ -146,6 +148,10 @@ def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
         is_same_type(resolve(arg, one.scope), resolve(other_arg, other.scope), depth + 1)
         for arg, other_arg in zip(args, other_args, strict=False)
     )
+
+
+def _is_quoted(hint: Any) -> bool:
+    return isinstance(without_metadata(hint), str | ForwardRef)
 
 
 def bind(hint: Any, owner: Any, name: str) -> Any:

@@ -55,8 +55,6 @@ class Members(Custom):
             data = self._data[type(value), value]
         except (KeyError, TypeError):
             return self._lower_other(value, purpose)
-        if data is None and self.is_optional:
-            raise TypeError(f"{value!r} would come back as None")
         return plain(data)
 
     def _lower_other(self, value: Any, purpose: Purpose) -> Any:
@@ -72,7 +70,7 @@ class Members(Custom):
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if data is None and self.is_optional:
-            return None
+            return self._by_json.get("null")  # a member may have that value
         with suppress(KeyError, TypeError):
             return self._by_json[to_json(data)]
         if type(data) is str:  # a key, or a Redis client's word

@@ -207,4 +207,13 @@ class Tagged(Choice):
             raise ValidationError(f"Expected `{' | '.join(self._pairs)}`")
         if not purpose.is_text and type(data) in map(type, readings):
             return data  # a Python string stays one
-        return readings[0]
+        return readings[0] if purpose.is_legacy else _fullest(readings, data)
+
+
+def _fullest(readings: list[Any], data: Any) -> Any:
+    """The first reading of untagged data, unless it loses what another one keeps."""
+    first = readings[0]
+    if type(first) is dict:  # a TypedDict leaves out the keys that it does not declare
+        return max((reading for reading in readings if type(reading) is dict), key=len)
+    is_spelled_out = type(data) is str and type(first) is list and first == list(data)
+    return data if is_spelled_out and str in map(type, readings) else first

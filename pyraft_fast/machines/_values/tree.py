@@ -92,7 +92,9 @@ class TreeBuilder:
     def build(self, hint: Any) -> Codec:
         """The codec of an annotation."""
         resolved = self.resolve(hint)
-        if link := self.link_to(resolved):
+        # A link gives a union tags. Release 0.8 has stored `int | list["Json"]` without them.
+        may_link = resolved.hint is not hint or not self._is_alternative()
+        if may_link and (link := self.link_to(resolved)):
             return link
         links: list[Backlink] = []
         outer, self._scope = self._scope, resolved.scope
@@ -108,6 +110,11 @@ class TreeBuilder:
         for link in links:
             link.target = codec
         return codec
+
+    def _is_alternative(self) -> bool:
+        """Whether the next annotation stands directly in a union."""
+        origins = (get_origin(outer.hint) for outer, _ in reversed(self._open))
+        return next((origin for origin in origins if origin is not Annotated), None) in UNIONS
 
     def resolve(self, hint: Any) -> Resolved:
         """The type that an annotation stands for here."""

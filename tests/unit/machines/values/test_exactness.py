@@ -352,3 +352,12 @@ def test_a_type_with_self_that_release_0_6_left_to_pydantic_keeps_its_form() -> 
 def test_base_model_itself_is_refused(kind: Any) -> None:
     with pytest.raises(ConfigError, match="declare the model's own class"):
         form_of(model(kind))
+
+
+def test_a_redis_clients_word_gets_the_alternative_that_keeps_all_of_it() -> None:
+    class Town(TypedDict):
+        city: str
+
+    assert form_of(Town | Address).read('{"city": "A", "floor": 2}') == {"city": "A", "floor": 2}
+    assert form_of(Iterable[str] | str).read("abc") == "abc"
+    assert form_of(Iterable[str] | str).read('["a"]') == ["a"]

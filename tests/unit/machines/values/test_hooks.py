@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass
 from typing import Any
 
@@ -118,3 +119,22 @@ def test_the_log_of_release_0_8_keeps_its_effect(kind: Any) -> None:
     run(lambda m: m.t.update({1: kind(lines=[Line(1)])}))
     run(lambda m: m.t[1].lookup.get().append(Line(2)))
     assert run(lambda m: m.t[1].lines) == [Line(1)]
+
+
+@pytest.mark.parametrize(
+    "name, use", [("push", lambda log: log.push("a")), ("ids", lambda log: next(log.ids))]
+)
+def test_a_lost_change_to_a_bound_method_or_a_counter_is_reported(name, use, caplog) -> None:
+    @dataclass
+    class Log:
+        lines: list[str]
+
+        def __post_init__(self) -> None:
+            self.lines = []
+            self.push, self.ids = self.lines.append, itertools.count()
+
+    run = Bench(machine({"t": dict[int, Log]}))
+    run(lambda m: m.t.setdefault(1, Log([])).push("first"))
+    assert not caplog.messages
+    run(lambda m: use(m.t[1]))
+    assert caplog.messages == [f"Log does not declare {name!r}, so that is not stored"]
