@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._loggers import get_logger
+from pyraft_fast.errors import TryAgain
 
 logger = get_logger(__name__)
 
@@ -79,10 +80,16 @@ class ClusterBinding:
         self._warned: dict[Address, str] = {}
 
     def begin(self, census: Census) -> None:
-        """Bind a new client, unless another thread has just done that."""
-        cluster = favourite(census)
-        if not self.cluster.ids:
-            self.cluster.ids.add(cluster)
+        """Bind a new client, unless another thread has just done that. Raises TryAgain."""
+        cluster, rival = favourite(census), favourite(dict(reversed(list(census.items()))))
+        if self.cluster.ids:
+            return
+        if cluster != rival:  # only the order of the answers would decide
+            raise TryAgain(
+                f"as many of this client's addresses lead to cluster {cluster} as to {rival}; "
+                "give it the addresses of one cluster"
+            )
+        self.cluster.ids.add(cluster)
 
     def reconsider(
         self,

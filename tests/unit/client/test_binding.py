@@ -159,6 +159,14 @@ def test_a_client_stays_with_a_cluster_that_still_serves(member_count: int, clus
     assert binding.cluster.ids == {cluster}
 
 
+@both_clients
+def test_a_new_client_does_not_guess_between_two_clusters(way: Any, members: list[Member]) -> None:
+    members[0].belong_to(OTHER)
+    with way(listed(members[:2])) as client, pytest.raises(TryAgain, match="of one cluster"):
+        client.command("INCR", "n", timeout=1)
+    assert not any(member.node.data for member in members)
+
+
 def test_a_tie_goes_to_the_larger_cluster() -> None:
     nodes = NodeIdentity("new", "new", "1", 1), NodeIdentity("old", "old", "2", 3)
     assert favourite(dict(zip(ADDRESSES, nodes, strict=False))) == "old"
