@@ -2,7 +2,7 @@
 
 Such a node has either moved, or runs on a copy of a member's disk. A copy that dialled the
 addresses in its files would take that member's place at its next restart. So if `-e` has enough
-addresses for all members, the node is *confined*: it links only to listed addresses, and to members
+addresses for all voters, the node is *confined*: it links only to listed addresses, and to members
 that it has met. It meets a member when that answers at a listed address, or calls this node. A
 shorter list names only the nodes that have moved, and confines nothing.
 
@@ -53,7 +53,9 @@ class Relocation:
                 self._former, self._has_file = former, True
             case _ if me and me.incarnation == incarnation and me.addr != self._settings.addr:
                 self._former = {member.nid: member.addr for member in membership.members}
-        other_count = len(self._former) - 1
+        others = self._former.keys() - {self._settings.nid}
+        # Lists often leave out the observers, and so do copies.
+        other_count = len(others & {voter.nid for voter in membership.voters}) or len(others)
         self.is_confined = other_count > 0 and await _lists_all(self._settings, other_count)
         if self.is_confined and not self._has_file:
             value = [owner, self._former]

@@ -33,6 +33,18 @@ def test_a_copy_stays_out_while_its_original_restarts_and_then_stops(cluster: Cl
     assert "runs twice" in cluster.run_until(lambda: copy.fatal)
 
 
+def test_a_copy_need_not_list_the_observers(cluster: Cluster) -> None:
+    observer = cluster.add(observer=True)
+    wait_known(cluster)
+    cluster.run(0.5)
+    original, copy = cluster.nodes[0], cluster.simulation.neighbours.copy_disks()[0]
+    copy.ensemble = [(nid, addr) for nid, addr in copy.ensemble if nid != observer.nid]
+    cluster.stop(original)
+    copy.start()
+    cluster.run(2)
+    assert copy.is_up and not copy.raft.leader
+
+
 def test_copies_that_have_recorded_their_addresses_leave_the_third_original_alone(
     cluster: Cluster,
 ) -> None:
