@@ -11,7 +11,9 @@ cdef enum:
 cdef inline bint warn_of_inner_true(KeyTracker tracker, object handler, object answer) except -1:
     """Returns whether it has warned."""
     cdef Py_ssize_t values_left = ANSWER_VALUES_MAX
-    if is_fixed(<PyObject*> answer) or not has_true(<PyObject*> answer, &values_left):
+    if answer is True or is_fixed(<PyObject*> answer):
+        return False
+    if not has_true(<PyObject*> answer, &values_left):
         return False
     if type(answer) is dict and len(answer) == 1 and not CONTROLS.isdisjoint(answer):
         return False  # such as {"quit": True}

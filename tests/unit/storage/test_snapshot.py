@@ -294,7 +294,7 @@ def test_a_snapshot_of_a_newer_program_is_no_damage(monkeypatch):
     disk = FakeDisk()
     put(disk, 10)
     with monkeypatch.context() as newer:
-        newer.setattr(snapshot, "VERSION", snapshot.VERSION_LEVEL_7 + 1)
+        newer.setattr(snapshot, "VERSION", snapshot.VERSION_SEEDED + 1)
         path = put(disk, 20)
     for read in (snapshot.verify_snapshot, snapshot.read_meta):
         with pytest.raises(NewerFile, match=r"_20\.dat was written by a newer .* leave its files"):

@@ -206,6 +206,7 @@ def test_production_checks_a_sample_and_a_test_cluster_everything(
     monkeypatch.setattr(ReadBack, "checks_all", False)
     if is_test:
         Cluster(nodes=1).close()
+        caplog.clear()
     form = form_of(Any)
     for _ in range(FIRST_VALUES):
         form.keep([1])
