@@ -126,7 +126,7 @@ def test_the_release_before_does_not_serve_once_the_level_has_risen(tmp_path: Pa
         third.env = old
         third.start()
         eventually(lambda: third not in made.running(), what=third.text)
-        assert "needs release 0.8" in third.text()
+        assert "needs release 0.9" in third.text()
 
         third.env = {}
         third.start()

@@ -44,6 +44,7 @@ for declarations, kind, value, key_kind, key in json.load(sys.stdin):
 REPAIRED = ("'null'", "inf")
 FOLDED = "30, fold=1)"  # a time without a zone
 OFFSET = re.compile(r"[+-]\d\d:\d\d(?=\[)")  # before the name of a zone; older releases ignore it
+EXPONENT = re.compile(r"(?<=\d)E\+0(?=')")  # it only tells a whole Decimal from an int
 
 
 def case(seed: int) -> list[str]:
@@ -78,7 +79,7 @@ def converted(cases: list[list[str]], environment: dict[str, str]) -> list[str]:
         check=False,
     )
     assert not done.returncode, (cases[len(done.stdout.splitlines())], done.stderr[-1000:])
-    return OFFSET.sub("", done.stdout).splitlines()
+    return EXPONENT.sub("", OFFSET.sub("", done.stdout)).splitlines()
 
 
 def test_values_are_converted_as_in_the_previous_release() -> None:
