@@ -94,12 +94,13 @@ class Overlay:
     def _add_removals(self, changes: dict[str, Any], removed: Any) -> dict[str, Any]:
         """Add many removals at once, as after `clear`. Returns the items that are set."""
         kept = {name: stored for name, stored in changes.items() if stored is not None}
-        gone = changes.copy()
+        gone = changes.copy() if kept else changes
         for name in kept:
             del gone[name]
         self.appended = {name: None for name in self.appended if name not in removed}
         self.items.update(gone)
         authors = dict.fromkeys(gone, changes)
+        self._unseen.pop(None, None)  # `growth` starts over, if a later call asks for it
         self.moved.update(authors)
         self.changed_by.update(authors)
         return kept

@@ -14,7 +14,7 @@ log instead of stored; see `_execution.executor`.
 from __future__ import annotations
 
 import decimal
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from itertools import filterfalse
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Final
@@ -601,7 +601,9 @@ class StoreView:
             for name in changes:
                 if deadlines.get(name, 0) is None:
                     del deadlines[name]
-        removed = set(self.removed) if self.removed else NO_NAMES
+        removed: Collection[str] = NO_NAMES
+        if self.removed:  # handed over, since `clear` may have put a million names there
+            removed, self.removed = self.removed, set()
         captured.append(store_change(self.title, changes, deadlines, removed))
         if self.conversion is not None and changes:
             captured.append(
