@@ -87,7 +87,7 @@ class ParallelBuild(build_ext):
         module = Path(source).stem.rpartition("___")[2]  # mypyc puts the package in front
         if module in self.hot:
             flags = arguments["extra_postargs"]
-            arguments["extra_postargs"] = ["-O2" if flag == "-O1" else flag for flag in flags]
+            arguments["extra_postargs"] = [options.HOT_FLAGS.get(flag, flag) for flag in flags]
         (target,) = self.compiler.object_filenames([source], output_dir=arguments["output_dir"])
         cached = options.OBJECTS / self._hash_of_inputs(source, arguments)
         if cached.exists():
