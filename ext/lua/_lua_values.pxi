@@ -7,6 +7,7 @@ cdef enum:
     NESTING_MAX = 100  # depth of tables in a script's result
     CODEC_DEPTH_MAX = 4000  # in JSON and MessagePack, whatever the settings; each level is a C call
 
+cdef object STATUS_OK = Status("OK")
 cdef double DIGITS_END = 1e17  # from there on `%.17g` shows an exponent
 cdef double INT64_END = 2.0**63
 
@@ -273,7 +274,8 @@ cdef object read_table(lua_State* lua, int depth, bint keeps_raw):
     if has(lua, "err", 3, LUA_TSTRING):
         return ReplyError(take(lua, depth))
     if has(lua, "ok", 2, LUA_TSTRING):
-        return Status(one_line(take(lua, depth)))
+        text = take(lua, depth)
+        return STATUS_OK if text == "OK" else Status(one_line(text))
     if has(lua, "double", 6, LUA_TNUMBER):
         number = lua_tonumber(lua, -1)
         lua_settop(lua, -2)

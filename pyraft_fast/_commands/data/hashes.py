@@ -42,6 +42,9 @@ COMMANDS: Final = Commands("hash")
 Hash = dict[Any, Any] | PackedHash
 
 _new_list: Final[Any] = list.__new__
+# mypyc looks an imported name up at each use.
+_FLAT_MAP: Final[type] = FlatMap
+_PACKED_HASH: Final[type] = PackedHash
 
 
 def hash_of(value: object) -> dict[Any, Any]:
@@ -63,7 +66,8 @@ def _hash(value: object) -> Hash:
 def _visible(store: Store, words: Words) -> Hash:
     """The hash that a read names, without expired fields. Further words are the fields it needs."""
     value = store.peek(words[1], words)
-    return value if type(value) is PackedHash else _unexpired(store, value, words)
+    is_packed = type(value) is _PACKED_HASH
+    return value if is_packed else _unexpired(store, value, words)
 
 
 def _unexpired(store: Store, value: object, words: Words) -> dict[Any, Any]:
@@ -172,7 +176,7 @@ def do_hmget(context: Context, words: Words) -> list[object]:
 @COMMANDS.read("HGETALL key", "2.0.0", "Returns all fields and values.")
 def do_hgetall(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
-    reply: list[Any] = _new_list(FlatMap)  # its constructor would run in the interpreter
+    reply: list[Any] = _new_list(_FLAT_MAP)  # its constructor would run in the interpreter
     if isinstance(fields, dict):
         for field, value in fields.items():
             reply.append(field)

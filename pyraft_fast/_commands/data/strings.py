@@ -130,14 +130,20 @@ def do_get(context: Context, words: Words) -> object:
     return None if value is None else shown(value)
 
 
-def _has_expiry_only(words: Words) -> bool:
-    """Whether a SET has the form that most clients send for a cache: `SET key value EX 60`."""
-    return len(words) == 5 and option(words[3]) in TIME_UNITS
+def _lone_time_unit(words: Words) -> str:
+    """The unit of a SET whose only option is an expiry, as in `SET key value EX 60`, or else ""."""
+    if len(words) != 5:
+        return ""
+    word = words[3]
+    if isinstance(word, str) and word == "EX":  # most clients' choice, which needs no `upper`
+        return "EX"
+    unit = option(word)
+    return unit if unit in TIME_UNITS else ""
 
 
 def _estimate_set(context: Context, words: Words) -> int:
     """Estimate the size of the reply, which is only OK unless GET is given."""
-    has_get = not _has_expiry_only(words) and any(option(word) == "GET" for word in words[3:])
+    has_get = not _lone_time_unit(words) and any(option(word) == "GET" for word in words[3:])
     return of_old_and_new(context, words) if has_get else 0
 
 
@@ -210,9 +216,10 @@ def do_set(context: Context, words: Words) -> object:
     if len(words) == 3:
         store.put(key, words[2])
         return True
-    if not _has_expiry_only(words):
+    unit = _lone_time_unit(words)
+    if not unit:
         return _set_with_options(store, key, words)
-    deadline = deadline_of(store, words[4], option(words[3]), "set")
+    deadline = deadline_of(store, words[4], unit, "set")
     store.has_for_write(key)  # reports an old value that has expired
     _assign(store, key, words[2], deadline, keeps_ttl=False)
     return True

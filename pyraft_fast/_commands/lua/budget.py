@@ -28,6 +28,10 @@ BYTE_STEPS: Final = 4
 BYTE_MEMORY_BYTES: Final = 4  # a text, a changed copy, and as much garbage
 UNWEIGHED_BYTES_MAX: Final = 16 * MIB  # of replies
 
+# mypyc looks an imported name up at each use.
+_PACKED: Final[type] = Packed
+_TREE_NODE: Final[type] = TreeNode
+
 
 class VisitedDatabase:
     """The keys that a script has named in one database."""
@@ -67,9 +71,9 @@ class Budget:
             if may_create:
                 keys[key] = False
             return
-        is_packed = type(value) is Packed
+        is_packed = type(value) is _PACKED
         kind = store.data.kind(key) if is_packed else type(value)
-        if kind is TreeNode or key in self._moved:  # trees are created without naming a key
+        if kind is _TREE_NODE or key in self._moved:  # trees are created without naming a key
             keys[key] = False
         elif kind is str or kind is bytes:
             keys[key] = False

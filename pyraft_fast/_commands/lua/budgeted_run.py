@@ -10,7 +10,11 @@ from pyraft_fast._commands.lua.budget import Budget
 from pyraft_fast._commands.lua.script_run import ROWS, ScriptRow, ScriptRun
 from pyraft_fast._commands.lua.sizes import weigh
 from pyraft_fast._commands.lua.values import as_parsed, parse
-from pyraft_fast._commands.state.script_limits import base_steps, extra_steps_at_stop
+from pyraft_fast._commands.state.script_limits import (
+    SHARED_SETTINGS,
+    base_steps,
+    extra_steps_at_stop,
+)
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import REPLY_BYTES_MAX, SCRIPT_GROWN_MEMORY_BYTES_MAX
@@ -39,7 +43,8 @@ class BudgetedRun(ScriptRun):
         self, context: Context, may_write: bool, user: User | None, name: str, words: Words
     ) -> None:
         super().__init__(context, may_write, user)
-        self.steps_max = base_steps(self._store.databases) or self.steps_max
+        if self._store.has_database(SHARED_SETTINGS):
+            self.steps_max = base_steps(self._store.databases) or self.steps_max
         self.extra_steps = 0
         self._name = name
         self._base_memory_bytes = self.memory_bytes_max
@@ -49,7 +54,8 @@ class BudgetedRun(ScriptRun):
         self._budget = Budget(self._store, self.steps_max)
         for place in range(3, len(words)):
             word = words[place]
-            self._budget.add(1, weigh(word if type(word) is RawText else str(word)))
+            is_text = type(word) is str or type(word) is RawText
+            self._budget.add(1, weigh(word if is_text else str(word)))
 
     def filter_values(self, words: list[Any]) -> None:
         """See `ReplyJournal`."""

@@ -33,6 +33,7 @@ from pyraft_fast.protocol.replies import Status
 
 _WRITER: Final = ScriptCaller(may_write=True)
 _READER: Final = ScriptCaller(may_write=False)
+_WAIT: Final[type] = Wait  # mypyc looks an imported name up at each use
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -58,7 +59,7 @@ class ScriptRun(ReplyJournal):
         self._tracks_uses: bool = store.changes.tracks_uses
         router: Any = self._gate.router
         self._is_moving: bool = router is not None and router.touched is not None
-        self._scans: dict[int | str, ScriptScans] = {}  # by database
+        self._scans: dict[int | str, ScriptScans] | None = None  # by database, from the first scan
 
     def _is_too_new(self, name: str) -> bool:
         """Whether nodes of this level may not know a command."""
@@ -120,6 +121,8 @@ class ScriptRun(ReplyJournal):
         self.steps += min(steps, COMMAND_STEPS_MAX)
 
     def _scan(self, context: Context, words: Words) -> object:
+        if self._scans is None:
+            self._scans = {}
         scans = self._scans.setdefault(self._store.number, ScriptScans(self._store))
         reply = scans.run(ROWS[words[0].lower()].function, context, words)
         self._charge(scans.steps)
@@ -143,12 +146,13 @@ class ScriptRun(ReplyJournal):
         if self._is_moving and row.is_write:
             function = functools.partial(self._gate.router.run_write, row.name, function)
         if self._context is not self._own and self._may_write:
-            reply = run_apart(self._context, function, words)
+            reply: Any = run_apart(self._context, function, words)
         else:
             reply = function(self._context, words)
         if row.changes_data:
             self.has_written = True
-        return reply.at_once if type(reply) is Wait else reply
+        is_wait = type(reply) is _WAIT
+        return reply.at_once if is_wait else reply
 
     def may_call(self, words: list[str]) -> bool:
         """See `ReplyJournal`."""
@@ -158,7 +162,7 @@ class ScriptRun(ReplyJournal):
 
     def end(self) -> None:
         """Release the cursors. Older interpreters hold on to this run until the next script."""
-        self._scans.clear()
+        self._scans = None
 
     def draw(self) -> int:
         """See `ReplyJournal`.

@@ -17,6 +17,7 @@ from pyraft_fast._commands.lua.budgeted_run import BudgetedRun
 from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine
 from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.state.repairs import SUSPENDED
 from pyraft_fast._commands.state.rules import NATIVE_LIBRARIES, SCRIPT_BUDGETS
 from pyraft_fast._commands.state.script_cache import sha_of
 from pyraft_fast._commands.state.script_limits import BASE_STEPS, record_stop
@@ -181,9 +182,9 @@ def _begin_logged(store: Store, name: str, subject: str) -> None:
     """Name a script that runs on every node in its entry's outcome, or raise if it must not run."""
     # A pipeline or transaction can put one endless script into a log entry thousands of times.
     # Only the first runs. Read-only scripts take no part, since they may run on one node alone.
-    if store.scripts.is_runaway(name, _index_of(store)):
+    if store.scripts.runaway_index == _index_of(store) and name in store.scripts.runaways:
         raise CommandError("the script was not run: it has just exceeded its step limit")
-    if refusal := store.databases.repairs.refusal(subject):
+    if store.has_database(SUSPENDED) and (refusal := store.databases.repairs.refusal(subject)):
         raise refusal
     store.outcome.subject = subject
 
@@ -215,8 +216,9 @@ def _load(store: Store, sha: str, script: str) -> None:
 def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
     sha = sha_of(script)
-    if sha not in context.store.scripts:
-        _load(context.store, sha, script)
+    store = context.store
+    if sha not in store.scripts:
+        _load(store, sha, script)
     return _run(context, sha, script, words, user, may_write=True)
 
 

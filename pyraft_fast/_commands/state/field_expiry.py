@@ -27,6 +27,8 @@ class ObservedDatabase(Database, Protocol):
     watches: Watches
     has_expiring_fields: bool
 
+    def mark_behind(self) -> None: ...
+
 
 class FieldExpiry:
     """The index of one store, which owns it."""
@@ -149,7 +151,7 @@ class FieldExpiry:
         for clock, now_ms in enumerate(self._clocks()):
             while (listed := self._first(clock)) is not None and listed[0] <= now_ms:
                 if count == count_max:
-                    self._store.tracker.is_behind = True
+                    self._store.mark_behind()
                     return count
                 count += self._remove_from(listed[1], clock, now_ms, count_max - count)
         return count

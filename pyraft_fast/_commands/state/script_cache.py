@@ -33,8 +33,8 @@ class ScriptCache(OrderedDict[str, str]):
         self.chars = 0
         self.full_index = -1  # the last log entry that came from a full node; see `growth`
         # The log entry in which a script last ran out of steps, and all scripts that did so there.
-        self._runaway_index = -1
-        self._runaways: set[str] = set()
+        self.runaway_index = -1
+        self.runaways: set[str] = set()
 
     def __setitem__(self, sha: str, script: str) -> None:
         self.chars += len(script) - len(self.get(sha, ""))
@@ -50,14 +50,10 @@ class ScriptCache(OrderedDict[str, str]):
         super().clear()
         self.chars = 0
         self.full_index = -1
-        self._runaways.clear()
+        self.runaways.clear()
 
     def record_runaway(self, name: str, index: int) -> None:
         """Record that a script or function ran out of steps in log entry `index`."""
-        if index != self._runaway_index:
-            self._runaway_index, self._runaways = index, set()
-        self._runaways.add(name)
-
-    def is_runaway(self, name: str, index: int) -> bool:
-        """Whether it has already run out of steps in this log entry."""
-        return index == self._runaway_index and name in self._runaways
+        if index != self.runaway_index:
+            self.runaway_index, self.runaways = index, set()
+        self.runaways.add(name)
