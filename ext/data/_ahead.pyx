@@ -42,14 +42,16 @@ cdef Py_ssize_t _warmth = 0  # a sink that keeps the compiler from removing the 
 cdef bint _layout_holds = False  # set below, once
 
 
-cdef int find(data, Sought* sought, bint replaced) except -1:
-    """Prefetch keys and their values, and then the fields of large hashes.
+cdef int find(data, Sought* sought, bint replaced, DeadlineTable deadlines=None) except -1:
+    """Prefetch keys with their deadlines and values, and then the fields of large hashes.
 
     With `replaced`, also prefetch what freeing the values will touch.
     """
     cdef int done = 0
     if sought.count < WARM_MIN or not isinstance(data, dict):
         return 0
+    if deadlines is not None:
+        deadlines.prefetch(sought.keys, sought.count)
     if not _layout_holds:
         return look_up(<dict> data, sought)
     dict_ahead(<PyObject*> data, sought.keys, sought.found, sought.count, replaced)
@@ -140,7 +142,7 @@ cdef bint is_for_scripts(words) noexcept:
     return (first == c"e" and second == c"v") or (first == c"f" and second == c"c")
 
 
-cpdef Py_ssize_t warm_reads(data, Queue reads) except -1:
+cpdef Py_ssize_t warm_reads(data, Queue reads, DeadlineTable deadlines=None) except -1:
     """Prefetch for a queue of (group, row, words), and return how many reads were covered."""
     cdef Sought sought
     cdef Py_ssize_t position, end = min(WARM_MAX, <Py_ssize_t> len(reads))
@@ -151,11 +153,11 @@ cpdef Py_ssize_t warm_reads(data, Queue reads) except -1:
     for position in range(end):
         read = <tuple?> reads.at(position)
         seek(read[2], &sought)
-    find(data, &sought, False)
+    find(data, &sought, False, deadlines)
     return end
 
 
-cpdef warm_entry(data, list commands):
+cpdef warm_entry(data, list commands, DeadlineTable deadlines=None):
     """Prefetch for some (offset, words) commands of an entry."""
     cdef Sought sought
     cdef Py_ssize_t position
@@ -165,9 +167,9 @@ cpdef warm_entry(data, list commands):
         command = <tuple?> <object> PyList_GET_ITEM(commands, position)
         seek(command[1], &sought)
         if sought.count == WARM_MAX:
-            find(data, &sought, True)
+            find(data, &sought, True, deadlines)
             sought.count = 0
-    find(data, &sought, True)
+    find(data, &sought, True, deadlines)
 
 
 def warm_names(data, names, /):

@@ -29,8 +29,14 @@ cdef extern from "Python.h":
     int PyUnicode_Compare(PyObject* one, PyObject* other)
     bint PyObject_RichCompareBool(PyObject* one, PyObject* other, int operator) except -1
 
+cdef extern from *:
+    void prefetch_line "__builtin_prefetch"(const void* address) noexcept
+
 cdef enum:
     SPARE_ITEMS = 16
+    CACHED_ENTRIES_MAX = 4096  # a smaller table stays in the processor's cache
+    PREFETCHED_MAX = 16  # keys at a time
+    PREFETCHED_LINKS = 2  # few chains are longer
 
 cdef uint32_t NO_ENTRY = UINT32_MAX
 
@@ -93,6 +99,24 @@ cdef class DeadlineTable:
     cdef Py_ssize_t find(self, PyObject* key) except -2:
         """The number of a key's entry, or -1. Raises TypeError for an unhashable key."""
         return find_entry(&self.arrays, key, hash_of(key))
+
+    cdef int prefetch(self, PyObject** keys, int count) except -1:
+        """Bring the entries of some str keys into the cache, with their misses side by side."""
+        cdef Arrays* arrays = &self.arrays
+        cdef uint32_t* links[PREFETCHED_MAX]
+        cdef int at
+        if arrays.buckets.count < CACHED_ENTRIES_MAX:
+            return 0
+        count = min(count, PREFETCHED_MAX)
+        for at in range(count):
+            links[at] = bucket_of(arrays, hash_of(keys[at]))
+            prefetch_line(links[at])
+        for _ in range(PREFETCHED_LINKS):
+            for at in range(count):
+                if links[at][0] != NO_ENTRY:
+                    links[at] = &arrays.entries[links[at][0]].next
+                    prefetch_line(links[at])
+        return 0
 
     cdef object deadline_at(self, size_t number):
         cdef Entry* entry = &self.arrays.entries[number]

@@ -5,12 +5,19 @@ from typing import Any
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 
+from pyraft_fast._native._deadlines import DeadlineTable
 from pyraft_fast._native._queues import Queue
 
 AT_ONCE_MAX: int
 layout_holds: bool
 
-def warm_reads(data: dict[Any, Any], reads: Queue[Any]) -> int: ...
-def warm_entry(data: dict[Any, Any], commands: list[tuple[int, list[Any]]]) -> None: ...
+def warm_reads(
+    data: dict[Any, Any], reads: Queue[Any], deadlines: DeadlineTable | None = None
+) -> int: ...
+def warm_entry(
+    data: dict[Any, Any],
+    commands: list[tuple[int, list[Any]]],
+    deadlines: DeadlineTable | None = None,
+) -> None: ...
 def warm_names(data: dict[Any, Any], names: Iterable[Any], /) -> None: ...
 def find_ahead(data: dict[Any, Any], texts: list[str]) -> list[Any]: ...

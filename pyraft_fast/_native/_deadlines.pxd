@@ -27,6 +27,7 @@ cdef class DeadlineTable:
     cdef dict oversized
 
     cdef Py_ssize_t find(self, PyObject* key) except -2
+    cdef int prefetch(self, PyObject** keys, int count) except -1
     cdef object deadline_at(self, size_t number)
     cdef object lookup(self, PyObject* key)
     cdef int put(self, object key, object deadline) except -1

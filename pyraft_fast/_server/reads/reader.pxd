@@ -17,7 +17,7 @@ cdef Bounds bounds
 
 cdef class Reader:
     cdef public object host
-    cdef object _store, _data_lock
+    cdef object _lock_data, _unlock_data, _begin_read, _data, _deadlines
     cdef dict _first_keys
     cdef public Proposer proposer
     cdef public ReadQueue read_queue
@@ -38,6 +38,7 @@ cdef class Reader:
         is_timed=cython.bint, began=cython.longlong, now=cython.longlong, reads=Queue
     )
     cpdef run_reads(self, Origin origin)
+    cdef Py_ssize_t _prefetch(self, BoundCommand row, Queue reads) except -1
     cdef bint is_noop(self, Origin origin, BoundCommand row, words) except -1
     @cython.locals(rounds=Rounds, own=ReadGroup)
     cdef ReadGroup join_noop(self, Origin origin, BoundCommand row, words, ReadGroup group)

@@ -16,6 +16,7 @@ from pyraft_fast._commands.gate import still_loading
 from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._ahead import warm_reads
+from pyraft_fast._native._queues import Queue
 from pyraft_fast._native._system import monotonic_ns, tick_ns
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests.held_replies import HeldReplies
@@ -48,7 +49,13 @@ class Reader:
         stopwatch: Stopwatch,
         holder: HeldReplies | None = None,
     ) -> None:
-        self.host, self._store, self._data_lock = host, host.store, host.data_lock
+        self.host = host
+        # Each lone GET would look these up, which is a tenth of its instructions.
+        self._lock_data = host.data_lock.acquire
+        self._unlock_data = host.data_lock.release
+        self._begin_read = host.store.begin_read
+        self._data = host.store.data
+        self._deadlines = host.store.deadlines
         self._first_keys = host.store.databases.first_keys
         self.gate = host.command_gate
         self.proposer = proposer
@@ -138,48 +145,56 @@ class Reader:
         if not group.confirmed or not origin.may_read():
             return
         host, stopwatch = self.host, self.stopwatch
-        store = self._store
         warm = 0  # upcoming reads whose keys are prefetched
         self.reading = True
         stopwatch.start()
+        self._lock_data()
         try:
-            with self._data_lock:
-                store.begin_read(self.read_queue.clock_ms)
-                while reads.size:
-                    group, row, words = reads.at(0)
-                    if not group.confirmed:
+            self._begin_read(self.read_queue.clock_ms)
+            while reads.size:
+                group, row, words = reads.at(0)
+                if not group.confirmed:
+                    break
+                if group.error is None and self.gate.loading:
+                    self.postponed.append(origin)
+                    break
+                if warm == 0:
+                    warm = self._prefetch(row, reads)
+                warm -= 1
+                if not row.write:
+                    origin.pop_read(row)
+                    if group.error is None:
+                        stats = row.stats
+                        is_timed = stats.rest == 0 or stopwatch.is_exact
+                        began = monotonic_ns() if is_timed else 0
+                        stats.rest -= 1
+                        value = row.perform(host, words)
+                        now = tick_ns()
+                        if began or now != stopwatch.since:
+                            stopwatch.end(stats, began, now, words, origin)
+                    else:
+                        value = group.error
+                        row.stats.fail(value)
+                    origin.take(value, row)
+                elif not self._answer_noop(origin, group, row, words):
+                    reads = origin.reads
+                    warm = 0
+                    if not origin.may_read():
                         break
-                    if group.error is None and self.gate.loading:
-                        self.postponed.append(origin)
-                        break
-                    if warm == 0:
-                        data = self._first_keys.get(row.name, store.data)
-                        warm = warm_reads(data, reads)
-                    warm -= 1
-                    if not row.write:
-                        origin.pop_read(row)
-                        if group.error is None:
-                            stats = row.stats
-                            is_timed = stats.rest == 0 or stopwatch.is_exact
-                            began = monotonic_ns() if is_timed else 0
-                            stats.rest -= 1
-                            value = row.perform(host, words)
-                            now = tick_ns()
-                            if began or now != stopwatch.since:
-                                stopwatch.end(stats, began, now, words, origin)
-                        else:
-                            value = group.error
-                            row.stats.fail(value)
-                        origin.take(value, row)
-                    elif not self._answer_noop(origin, group, row, words):
-                        reads = origin.reads
-                        warm = 0
-                        if not origin.may_read():
-                            break
-                    if len(origin.out) > bounds.output_bytes_pause and origin.crowded():
-                        break
+                if len(origin.out) > bounds.output_bytes_pause and origin.crowded():
+                    break
         finally:
+            self._unlock_data()
             self.reading = False
+
+    def _prefetch(self, row: BoundCommand, reads: Queue[Any]) -> int:
+        """Bring the keys of the next reads into the processor's cache. Returns how many."""
+        if reads.size == 1:
+            return 1
+        table = self._first_keys.get(row.name)
+        if table is not None:
+            return warm_reads(table, reads)
+        return warm_reads(self._data, reads, self._deadlines)
 
     # Writes that change nothing
 

@@ -18,7 +18,7 @@ cdef class CallSupervisor:
     cdef unsigned long long _serial
     cdef unsigned int _limit_ms
     cdef Executor _executor
-    cdef dict _names
+    cdef dict _names, _stuck_reads, _fatal_reads
     cdef double _log_at, _alarm_seconds
     cdef long _pid
     cdef bint _is_forked

@@ -81,6 +81,8 @@ class CallSupervisor:
         self.suspects = Suspects(system.monotonic, term)
         self.trials = Trials(settings, executor, self.suspects, system, self._convict)
         self._reads = ReadSuspects(self.suspects, system, self._announce)
+        self._stuck_reads = self._reads.stuck
+        self._fatal_reads = self._reads.fatal
         self._read_watch = watchdog.read_watch
         self._write_watch = watchdog.write_watch
         self._mark = CallMark(bytearray(MARK_BYTES))
@@ -270,7 +272,7 @@ class CallSupervisor:
             checksum = crc32(packb(words[1:]))
         except CommandError:  # Python objects, which no client has sent
             return self._read_watch.run(run, words)
-        if self._reads.stuck or self._reads.fatal or self.suspects.known:
+        if self._stuck_reads or self._fatal_reads or self.suspects.known:
             self._reads.check(CallId(run.name, checksum), run.read, words)
         self._serial += 1
         self._mark.set(self._serial, run.name, checksum, READ_LIMIT_MS)
