@@ -7,7 +7,7 @@ from typing import Any, Final
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.data.costs import size_of
 from pyraft_fast._commands.lua.budget import Budget
-from pyraft_fast._commands.lua.script_run import ROWS, ScriptRow, ScriptRun
+from pyraft_fast._commands.lua.script_run import SCRIPT_COMMANDS, ScriptCommand, ScriptRun
 from pyraft_fast._commands.lua.sizes import weigh
 from pyraft_fast._commands.lua.values import as_parsed, parse
 from pyraft_fast._commands.state.script_limits import (
@@ -29,8 +29,8 @@ NEAR_STEPS: Final = 300  # to remove an element there
 
 
 def _values_of(name: str) -> object:
-    row = ROWS.get(name.lower())
-    return None if row is None else row.spec.values
+    command = SCRIPT_COMMANDS.get(name.lower())
+    return None if command is None else command.spec.values
 
 
 _VALUE_FILTER: Final = ValueFilter(_values_of)
@@ -63,34 +63,34 @@ class BudgetedRun(ScriptRun):
 
     def call(self, words: list[str]) -> object:
         """See `ScriptRun`."""
-        row, budget = self._admit(words), self._budget
-        self._visit_keys(row, words)
+        command, budget = self._admit(words), self._budget
+        self._visit_keys(command, words)
         self._grant()
-        if row.name == "lrem" and self._removes_near_end(words):
+        if command.name == "lrem" and self._removes_near_end(words):
             self.steps = NEAR_STEPS
-            reply = self._run(row, words)
+            reply = self._run(command, words)
         else:
-            reply = self._run_priced(row, words)
-        self._is_write = row.changes_data
-        if row.may_create:
+            reply = self._run_priced(command, words)
+        self._is_write = command.changes_data
+        if command.may_create:
             budget.note_write(words)
-        if row.moves_keys:
-            budget.follow(row.name, words)
-        if row.selects:
+        if command.moves_keys:
+            budget.follow(command.name, words)
+        if command.selects:
             budget.select(self._store)
         return reply
 
-    def _visit_keys(self, row: ScriptRow, words: list[str]) -> None:
-        if row.has_one_key:
-            self._budget.visit(words[1], row.may_create)
-        elif row.has_only_keys:
+    def _visit_keys(self, command: ScriptCommand, words: list[str]) -> None:
+        if command.has_one_key:
+            self._budget.visit(words[1], command.may_create)
+        elif command.has_only_keys:
             for place in range(1, len(words)):
-                self._budget.visit(words[place], row.may_create)
-        elif row.lists_keys:
+                self._budget.visit(words[place], command.may_create)
+        elif command.lists_keys:
             self._budget.list_keys()
-        elif row.has_keys:
-            for key in row.keys_in(words):
-                self._budget.visit(key, row.may_create)
+        elif command.has_keys:
+            for key in command.keys_in(words):
+                self._budget.visit(key, command.may_create)
 
     def _removes_near_end(self, words: list[Any]) -> bool:
         """Whether an LREM is over after a few elements of a long list.
@@ -101,7 +101,7 @@ class BudgetedRun(ScriptRun):
             return False
         search = ["lpos", words[1], words[3], "rank", words[2], "maxlen", str(NEAR_PLACES)]
         try:
-            return ROWS["lpos"].function(self._context, search) is not None
+            return SCRIPT_COMMANDS["lpos"].function(self._context, search) is not None
         except RaftException:  # a count of 0, or an error that LREM reports itself
             return False
 

@@ -10,13 +10,13 @@ from typing import Final
 
 from pyraft_fast._commands.lua import functions, scripts
 from pyraft_fast._commands.lua.functions import do_function
-from pyraft_fast._commands.lua.script_run import ROWS, ScriptRow, ScriptRun
+from pyraft_fast._commands.lua.script_run import SCRIPT_COMMANDS, ScriptCommand, ScriptRun
 
-__all__ = ["MODULES", "ScriptRow", "ScriptRun", "do_function", "is_callable_from_script"]
+__all__ = ["MODULES", "ScriptCommand", "ScriptRun", "do_function", "is_callable_from_script"]
 
 MODULES: Final = scripts, functions  # each has its `COMMANDS`
 
 
 def is_callable_from_script(name: str) -> bool:
     """Whether `redis.call` can run a command."""
-    return name in ROWS
+    return name in SCRIPT_COMMANDS

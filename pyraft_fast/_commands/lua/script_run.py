@@ -65,56 +65,56 @@ class ScriptRun(ReplyJournal):
         """Whether nodes of this level may not know a command."""
         return level_of(name.lower()) > self.level
 
-    def _admit(self, words: list[str]) -> ScriptRow:
+    def _admit(self, words: list[str]) -> ScriptCommand:
         """Look up a command. Raises RaftException unless this script may run it."""
-        row = ROWS.get(words[0]) or ROWS.get(words[0].lower())
-        if row is None or row.level > self._store.level:
+        command = SCRIPT_COMMANDS.get(words[0]) or SCRIPT_COMMANDS.get(words[0].lower())
+        if command is None or command.level > self._store.level:
             if self._is_too_new(words[0]):
                 raise CommandError(UNKNOWN)
             raise self._gate.admit(self._caller, None, words)
-        self._check_permission(row, words)
+        self._check_permission(command, words)
         if self._may_write:
-            self._check_repeatable(row, words)
-        if self.is_out_of_memory and row.is_write:
-            self._check_memory(row, words)
-        return row
+            self._check_repeatable(command, words)
+        if self.is_out_of_memory and command.is_write:
+            self._check_memory(command, words)
+        return command
 
-    def _check_memory(self, row: ScriptRow, words: list[str]) -> None:
-        if may_grow(row.spec, self._context, words):
+    def _check_memory(self, command: ScriptCommand, words: list[str]) -> None:
+        if may_grow(command.spec, self._context, words):
             raise out_of_memory()
-        if row.spec.group != "pubsub":
+        if command.spec.group != "pubsub":
             self.is_out_of_memory = False  # a later refusal would leave its work half done
 
-    def _check_permission(self, row: ScriptRow, words: list[str]) -> None:
+    def _check_permission(self, command: ScriptCommand, words: list[str]) -> None:
         # Without a user's rules, only a write can be denied.
-        caller = self._caller if row.is_write or self._user is not None else _WRITER
-        verdict = self._gate.admit(caller, row.signature, words)
+        caller = self._caller if command.is_write or self._user is not None else _WRITER
+        verdict = self._gate.admit(caller, command.signature, words)
         if verdict is not None:
             raise verdict
 
-    def _check_repeatable(self, row: ScriptRow, words: list[str]) -> None:
-        if row.name == "object":
+    def _check_repeatable(self, command: ScriptCommand, words: list[str]) -> None:
+        if command.name == "object":
             check_object(words)
 
     def call(self, words: list[str]) -> object:
         """Run a command and note its cost in `steps`. Raises RaftException."""
         return self._run_priced(self._admit(words), words)
 
-    def _run_priced(self, row: ScriptRow, words: list[str]) -> object:
-        self.steps = row.steps
-        if row.pads:
+    def _run_priced(self, command: ScriptCommand, words: list[str]) -> object:
+        self.steps = command.steps
+        if command.pads:
             before = size_of(self._context, words[1])
-            reply = self._run(row, words)
+            reply = self._run(command, words)
             self._charge(size_of(self._context, words[1]) - before)
             return reply
-        if row.price is None:
-            return self._run(row, words)
+        if command.price is None:
+            return self._run(command, words)
         try:
-            reply = self._run(row, words)
+            reply = self._run(command, words)
         except CommandError:
-            self._charge(row.price(self._context, words, None))
+            self._charge(command.price(self._context, words, None))
             raise
-        self._charge(row.price(self._context, words, reply))
+        self._charge(command.price(self._context, words, reply))
         return reply
 
     def _charge(self, steps: int) -> None:
@@ -124,32 +124,32 @@ class ScriptRun(ReplyJournal):
         if self._scans is None:
             self._scans = {}
         scans = self._scans.setdefault(self._store.number, ScriptScans(self._store))
-        reply = scans.run(ROWS[words[0].lower()].function, context, words)
+        reply = scans.run(SCRIPT_COMMANDS[words[0].lower()].function, context, words)
         self._charge(scans.steps)
         return reply
 
-    def _run(self, row: ScriptRow, words: list[str]) -> object:
-        if row.is_outcome and self.level >= rules.DIGESTED_BYTES:
+    def _run(self, command: ScriptCommand, words: list[str]) -> object:
+        if command.is_outcome and self.level >= rules.DIGESTED_BYTES:
             self._store.outcome.add_words(words)
-        elif row.is_outcome:
+        elif command.is_outcome:
             self._store.outcome.add(words)
-        if row.selects:
+        if command.selects:
             self._context = select(self._context, words[1])
             self._store = self._context.store
-        function = row.function
-        if row.pages and self._may_write:
+        function = command.function
+        if command.pages and self._may_write:
             function = self._scan
         if self._has_subscribers:
-            function = self._store.changes.with_events(row.spec, function)
+            function = self._store.changes.with_events(command.spec, function)
         if self._tracks_uses:  # many scripts build their keys instead of naming them in KEYS
-            function = self._store.changes.with_uses(row.spec, function)
-        if self._is_moving and row.is_write:
-            function = functools.partial(self._gate.router.run_write, row.name, function)
+            function = self._store.changes.with_uses(command.spec, function)
+        if self._is_moving and command.is_write:
+            function = functools.partial(self._gate.router.run_write, command.name, function)
         if self._context is not self._own and self._may_write:
             reply: Any = run_apart(self._context, function, words)
         else:
             reply = function(self._context, words)
-        if row.changes_data:
+        if command.changes_data:
             self.has_written = True
         is_wait = type(reply) is _WAIT
         return reply.at_once if is_wait else reply
@@ -226,7 +226,7 @@ def _callable() -> list[CommandSpec]:
     ]
 
 
-class ScriptRow:
+class ScriptCommand:
     """The fields of a spec that every `redis.call` reads, in a form that mypyc compiles."""
 
     def __init__(self, spec: CommandSpec) -> None:
@@ -259,5 +259,7 @@ class ScriptRow:
             return []
 
 
-ROWS: Final = {spec.name: ScriptRow(spec) for spec in _callable()}
-ROWS.update({name.upper(): row for name, row in ROWS.items()})  # as most scripts write them
+SCRIPT_COMMANDS: Final = {spec.name: ScriptCommand(spec) for spec in _callable()}
+SCRIPT_COMMANDS.update(
+    {name.upper(): command for name, command in SCRIPT_COMMANDS.items()}
+)  # as most scripts write them

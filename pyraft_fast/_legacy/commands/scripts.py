@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.lua.engine import Interpreter, LuaEngine, NoRoom
-from pyraft_fast._commands.lua.script_run import ScriptRow, ScriptRun
+from pyraft_fast._commands.lua.script_run import ScriptCommand, ScriptRun
 from pyraft_fast._commands.spec import level_of
 from pyraft_fast._commands.state.rules import SMALL_IMAGES
 from pyraft_fast._commands.state.store import Context
@@ -110,20 +110,22 @@ class OldRun(ScriptRun):
     def _is_too_new(self, name: str) -> bool:
         return level_of(name.lower()) > max(self.level, rules.METERED_SCRIPTS)  # never hidden
 
-    def _check_permission(self, row: ScriptRow, words: list[str]) -> None:
-        has_options = row.name in ("zrank", "zrevrank", "set") and len(words) > 3
+    def _check_permission(self, command: ScriptCommand, words: list[str]) -> None:
+        has_options = command.name in ("zrank", "zrevrank", "set") and len(words) > 3
         if has_options and not self._store.allows(rules.NEWER_SCRIPTS):  # WITHSCORE and IFEQ
-            if row.name != "set":
-                raise self._caller.malformed(row.signature, words)  # before permissions and prices
+            if command.name != "set":
+                raise self._caller.malformed(
+                    command.signature, words
+                )  # before permissions and prices
             words = [*words[:3], *(word for word in words[3:] if option(word) == "GET")]
-        super()._check_permission(row, words)
+        super()._check_permission(command, words)
 
-    def _check_repeatable(self, row: ScriptRow, words: list[str]) -> None:
+    def _check_repeatable(self, command: ScriptCommand, words: list[str]) -> None:
         if self.is_metered:
-            super()._check_repeatable(row, words)
-        elif row.pages:
+            super()._check_repeatable(command, words)
+        elif command.pages:
             raise CommandError(
-                f"{row.name.upper()} gives other pages on other nodes: only EVAL_RO and EVALSHA_RO "
+                f"{command.name.upper()} gives other pages on other nodes: only EVAL_RO and EVALSHA_RO "
                 "may call it"
             )
 
@@ -131,9 +133,9 @@ class OldRun(ScriptRun):
         """See `ScriptRun`. Level 2 charges nothing for a command's work."""
         if self.is_metered:
             return super().call(words)
-        row = self._admit(words)
-        self.steps = row.steps
-        return self._run(row, words)
+        command = self._admit(words)
+        self.steps = command.steps
+        return self._run(command, words)
 
     def end(self) -> None:
         """See `ScriptRun`."""
