@@ -24,6 +24,7 @@ from pyraft_fast._tools.bench.run import run
 from pyraft_fast._tools.bench.servers import Server
 from pyraft_fast._tools.bench.session import Figure, Options, Session
 from pyraft_fast._tools.bench.workloads import REQUESTS, Workload, parse
+from tests.bench import instructions
 
 RESP = Resp()
 
@@ -215,3 +216,9 @@ def test_ctrl_c_waits_until_an_uninterrupted_block_ends() -> None:
         signal.raise_signal(signal.SIGINT)
         is_reached = True
     assert is_reached and signal.getsignal(signal.SIGINT) is before
+
+
+def test_a_comparison_of_instructions_names_the_rows_that_have_grown():
+    steady, grown = instructions.Row("GET", 50, 16), instructions.Row("SET", 1, 1)
+    with pytest.raises(SystemExit, match=r"^grown by over 3%: SET C=1 P=1$"):
+        instructions.compare({steady: 1029, grown: 1031}, {steady: 1000, grown: 1000})

@@ -1,6 +1,6 @@
 """Earlier releases, taken from the Git history and built once.
 
-Only their Cython modules are built. The modules that mypyc would compile run from source.
+For tests, only the modules of `ext` are built, and the rest runs from source.
 """
 
 from __future__ import annotations
@@ -65,19 +65,30 @@ def released(commit: str) -> dict[str, str]:
     """The environment in which nodes run that release. Skips the test if it is unavailable."""
     if not hasattr(os, "memfd_create"):
         pytest.skip("earlier releases do not run on this build of Python")
+    return {"PYTHONPATH": str(_built(commit, commit, PARTS, ["-c", BUILD]))}
+
+
+def optimized(revision: str) -> Path:
+    """A checkout of a commit or tag that is built as users build it, for benchmarks."""
+    command = ["git", "rev-parse", "--verify", "--short=12", revision]
+    commit = subprocess.check_output(command, cwd=ROOT, text=True).strip()
+    return _built(f"{commit}-optimized", commit, (), ["setup.py", "-q", "build_ext", "--inplace"])
+
+
+def _built(name: str, commit: str, parts: tuple[str, ...], arguments: list[str]) -> Path:
     place = Path(sys.prefix) / "released"
     place.mkdir(exist_ok=True)
-    folder = place / f"{commit}-{sysconfig.get_config_var('SOABI')}"
+    folder = place / f"{name}-{sysconfig.get_config_var('SOABI')}"
     with (place / "lock").open("w") as lock:  # tests run in parallel
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not folder.exists():
-            _build(commit, folder)
-    return {"PYTHONPATH": str(folder)}
+            _build(folder, commit, parts, arguments)
+    return folder
 
 
-def _build(commit: str, folder: Path) -> None:
+def _build(folder: Path, commit: str, parts: tuple[str, ...], arguments: list[str]) -> None:
     found = subprocess.run(
-        ["git", "archive", commit, *PARTS], cwd=ROOT, capture_output=True, check=False
+        ["git", "archive", commit, *parts], cwd=ROOT, capture_output=True, check=False
     )
     if found.returncode:
         pytest.skip(f"the history with {commit} is not here: {found.stderr.decode()[:200]}")
@@ -85,7 +96,7 @@ def _build(commit: str, folder: Path) -> None:
     shutil.rmtree(making, ignore_errors=True)
     making.mkdir()
     subprocess.run(["tar", "-x"], cwd=making, input=found.stdout, check=True)
-    subprocess.run([sys.executable, "-c", BUILD], cwd=making, check=True, env=_environment())
+    subprocess.run([sys.executable, *arguments], cwd=making, check=True, env=_environment())
     making.rename(folder)
 
 
