@@ -143,7 +143,7 @@ cdef bint is_for_scripts(words) noexcept:
 
 
 cpdef Py_ssize_t warm_reads(data, Queue reads, DeadlineTable deadlines=None) except -1:
-    """Prefetch for a queue of (group, row, words), and return how many reads were covered."""
+    """Prefetch for a queue of (group, command, words), and return how many reads were covered."""
     cdef Sought sought
     cdef Py_ssize_t position, end = min(WARM_MAX, <Py_ssize_t> len(reads))
     cdef tuple read

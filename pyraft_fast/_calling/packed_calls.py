@@ -30,14 +30,14 @@ MACHINE: Final = Source.MACHINE
 
 def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
     """A call with one word for each argument. `find` looks up a command. Raises CommandError."""
-    envelope, command = split_envelope(words)
-    if len(command) not in (2, 3):
+    envelope, inner = split_envelope(words)
+    if len(inner) not in (2, 3):
         raise CommandError("a packed call is a name and its packed arguments")
-    name, packed, *trace = command
-    row = find(name)
-    if row is None or row.refusal is not None:
+    name, packed, *trace = inner
+    command = find(name)
+    if command is None or command.refusal is not None:
         return wrap(envelope, [name])  # the gate will refuse it
-    if row.whole.spec.source is not MACHINE:  # other commands rely on getting text
+    if command.whole.spec.source is not MACHINE:  # other commands rely on getting text
         raise CommandError("this connection carries only calls to machines")
     try:
         arguments = unpack_words(raw(packed), 1)

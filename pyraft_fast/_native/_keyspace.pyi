@@ -278,7 +278,7 @@ class DigestedRow:
     write: Final[bool]
 
     def __init__(
-        self, row: Any, tracker: KeyTracker, data: Keyspace, deadlines: Deadlines, /
+        self, command: Any, tracker: KeyTracker, data: Keyspace, deadlines: Deadlines, /
     ) -> None: ...
     def function(self, node: Any, words: Any, /) -> Any: ...
 

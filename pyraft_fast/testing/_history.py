@@ -101,37 +101,39 @@ class Recorder:
         self._loop = loop
         self.number = number  # of the next command
 
-    def watch(self, row: BoundCommand) -> Function:
-        """Wrap a row so that its runs are recorded; see `_tools.replay.tracer.CommandObserver`."""
+    def watch(self, command: BoundCommand) -> Function:
+        """Wrap a command to record its runs; see `_tools.replay.tracer.CommandObserver`."""
         # A wrapped write is recorded by itself, and checks and agreements are not the test's.
-        if row.name in (ONCE, FULL_CHECK, *AGREEMENT_ENTRIES):
-            return row.perform
-        if row.is_built_in and row.spec.applied is not None:  # one node has computed its result
-            return row.perform
-        touching = KeyRecorder(self._store, row.offset)
+        if command.name in (ONCE, FULL_CHECK, *AGREEMENT_ENTRIES):
+            return command.perform
+        if (
+            command.is_built_in and command.spec.applied is not None
+        ):  # one node has computed its result
+            return command.perform
+        touching = KeyRecorder(self._store, command.offset)
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()
             if self.number < len(self._history.done):
                 with skipping_breakpoints():
-                    answer = self._run(row, node, words)
+                    answer = self._run(command, node, words)
             else:
-                answer = self._run(row, node, words)
-            done = CommandResult(row.name, packed(answer), *self._inspect(touching))
+                answer = self._run(command, node, words)
+            done = CommandResult(command.name, packed(answer), *self._inspect(touching))
             self._history.take(self.number, self._where, [unpinned(words[0]), *words[1:]], done)
             self.number += 1
             return answer
 
         return run
 
-    def _run(self, row: BoundCommand, node: Any, words: list[Any]) -> Any:
+    def _run(self, command: BoundCommand, node: Any, words: list[Any]) -> Any:
         """Like `BoundCommand.perform`, with the history's report of an exception."""
         try:
-            return with_loop(self._loop, row.function, node, words)
+            return with_loop(self._loop, command.function, node, words)
         except RaftException as error:
             return error
         except BaseException as error:
-            return self._history.failure(row.name, error)
+            return self._history.failure(command.name, error)
 
     def _inspect(self, touching: KeyRecorder) -> tuple[dict[Any, Held], list[Any]]:
         keys = touching.keys()

@@ -90,9 +90,11 @@ class SimulatedEngine(Engine):
         shard, waits = self._replica.shard, self._replica.waits
         if name == "changes" and not shard.role.serving and self.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
-        row = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, shard.rows.failures)
-        row.read = True
-        reply = self.owner.run(lambda: waits.begin(row, [name], 0))
+        command = BoundCommand(
+            name, lambda node, words: function(), 1, UNLIMITED, shard.dispatch_table.failures
+        )
+        command.read = True
+        reply = self.owner.run(lambda: waits.begin(command, [name], 0))
         reply.parked(reply.abandon)
         return reply
 
@@ -192,7 +194,7 @@ class InProcessReplica(NodeService):
         shard.applier.incarnation = number
         shard.applier.trace_with(Tracer(node.store, recorder))
         shard.stage.failure = history.failure
-        shard.rows.wrap_read = partial(history.wrap_read, loop)
+        shard.dispatch_table.wrap_read = partial(history.wrap_read, loop)
         shard.versions.is_lenient = True  # a test may change a variable that a handler reads
         node.machines.versions.is_driven = False  # see `Cluster._migrate`
         node.engine = SimulatedEngine(self, program)

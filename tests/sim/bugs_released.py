@@ -51,7 +51,11 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "wait-drops-answer",
         "a worker's time runs out while its write takes a job",
-        ("_server.clients.waiters:Waits.dismiss", "waiter.is_trying and waiter.row.write", "False"),
+        (
+            "_server.clients.waiters:Waits.dismiss",
+            "waiter.is_trying and waiter.command.write",
+            "False",
+        ),
         seeds=6,
     ),
     bug(

@@ -30,7 +30,11 @@ WAITING: Final[list[Bug]] = [
     bug(
         "asleep-behind-snapshot",
         "a blocked client misses elements that a snapshot brought",
-        ("_server.shard.shard:Shard._load_ended", "self.rows.waits.all_touched()", "pass"),
+        (
+            "_server.shard.shard:Shard._load_ended",
+            "self.dispatch_table.waits.all_touched()",
+            "pass",
+        ),
         seeds=0,  # `test_scenarios` has a scene that catches it
     ),
 ]

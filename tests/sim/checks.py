@@ -569,8 +569,8 @@ class CheckedWal(Wal):
             mine.begun = appended(state, records)
         return piece
 
-    def landed(self, synced: bool) -> None:
-        super().landed(synced)
+    def mark_written(self, synced: bool) -> None:
+        super().mark_written(synced)
         mine = self._memory()
         if mine is not None:
             assert mine.begun is not None

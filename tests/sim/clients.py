@@ -249,7 +249,7 @@ class Clients:
         if is_probe:
             words[3] = "0"
         if pending.kind in LOCKING and self.random.random() < 0.5:
-            row = service.front.rows.find_at(0, pending.kind)
+            row = service.front.dispatch_table.find_at(0, pending.kind)
             row.noop_score = 48  # guess that such writes change nothing, rightly or not
         self.entered += 1
         if pending.kind == "get" and self.entered % 2 and self._read_directly(pending, future):

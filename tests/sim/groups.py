@@ -78,7 +78,7 @@ class Group(run.Simulation):
     @property
     def state(self):
         leader = self.leader()
-        return leader and leader.service.shard.rows.router.state
+        return leader and leader.service.shard.dispatch_table.router.state
 
 
 class OwnChecks:
@@ -301,7 +301,9 @@ class Pair:
             return False
         return all(
             group.operator.is_settled()
-            and all(one.service.shard.rows.router.state == state for one in group.members())
+            and all(
+                one.service.shard.dispatch_table.router.state == state for one in group.members()
+            )
             and {one.service.shard.applier.index for one in group.members()}
             == {group.leader().raft.log.last}
             for group, state in zip(self.groups, states, strict=True)

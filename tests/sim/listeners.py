@@ -87,7 +87,7 @@ class Listeners(Kind):
         """Often have a node try PUBLISH without the log, rightly or not, and record if it does."""
         if line.process is not line.machine.serving:
             return
-        row = line.machine.service.front.rows.find_at(0, "publish")
+        row = line.machine.service.front.dispatch_table.find_at(0, "publish")
         if not isinstance(row.function, RecordedHandler):
             row.function = RecordedHandler(row.function, self.simulation.checks.effects)
         row.noop_score = NOOP_SCORE_MAX if self.random.random() < 0.5 else 0

@@ -191,8 +191,8 @@ class World:
         ]
         self.asked: deque[Any] = deque()
         self.futures: deque[Future] = deque()
-        self.rows = {name: self.row(name) for name in TABLE}
-        self.dirty: list[Any] = []
+        self.dispatch_table = {name: self.command(name) for name in TABLE}
+        self.senders_to_flush: list[Any] = []
         self.on_hold: deque[Any] = deque()
         store = SimpleNamespace(
             channels=Channels(),
@@ -216,7 +216,9 @@ class World:
             call_later=lambda _, function: self.due.append(function),
             call_soon_threadsafe=lambda function, *args: function(*args),
         )
-        self.proposer = Proposer(loop, self.dirty, lambda: self.front.resume(), self.noted("arm"))
+        self.proposer = Proposer(
+            loop, self.senders_to_flush, lambda: self.front.resume(), self.noted("arm")
+        )
         self.proposer.new_session(START, self)
         self.proposer.flow.sent_max, self.proposer.flow.unsent_max, self.proposer.flow.bytes_max = (
             2,
@@ -239,7 +241,13 @@ class World:
         )
         track: Any = SimpleNamespace(every=0, index=0)
         self.applier = Applier(
-            self.host, table, self.proposer, gate, self.dirty, self.noted("members"), track
+            self.host,
+            table,
+            self.proposer,
+            gate,
+            self.senders_to_flush,
+            self.noted("members"),
+            track,
         )
         self.applier.incarnation = ME
         reader = Reader(self.host, self.proposer, gate, table.stopwatch)
@@ -257,17 +265,17 @@ class World:
     def noted(self, name: str) -> Any:
         return lambda *values: self.log.append((name, *values))
 
-    def row(self, name: str) -> BoundCommand:
+    def command(self, name: str) -> BoundCommand:
         kind, least, most = TABLE[name]
-        row = BoundCommand(name, partial(self.handle, name), least, most, {name: 1})
-        row.write, row.read = kind == "write", kind == "read"
-        row.before_auth = name in ("auth", "hello")
-        row.noop = self.idle if name == "once" else None
-        row.noop_score = 40  # its writes are taken for idle at first
-        row.estimate_reply = self.weigh if name in ("swap", "add") else None
-        row.estimate_least = 2 if name == "swap" else 3
-        row.connection, row.at_once = kind in ("connection", "at_once"), kind == "at_once"
-        return row
+        command = BoundCommand(name, partial(self.handle, name), least, most, {name: 1})
+        command.write, command.read = kind == "write", kind == "read"
+        command.before_auth = name in ("auth", "hello")
+        command.noop = self.idle if name == "once" else None
+        command.noop_score = 40  # its writes are taken for idle at first
+        command.estimate_reply = self.weigh if name in ("swap", "add") else None
+        command.estimate_least = 2 if name == "swap" else 3
+        command.connection, command.at_once = kind in ("connection", "at_once"), kind == "at_once"
+        return command
 
     # Called by the loop
 
@@ -287,15 +295,15 @@ class World:
         return self.behind
 
     def find(self, name: str, offset: int = 0) -> Any:
-        row = self.rows.get(name.lower())
+        command = self.dispatch_table.get(name.lower())
         self.log.append(("look up", name))
-        if row is not None:
-            self.front.rows.known[name] = row
-        return row
+        if command is not None:
+            self.front.dispatch_table.known[name] = command
+        return command
 
     def find_logged(self, offset: int, name: str) -> Any:
         self.log.append(("look up in the log", offset, name))
-        return self.rows.get(name.lower())
+        return self.dispatch_table.get(name.lower())
 
     def hold(self, receiver: Any, out: bytearray, nbytes: int) -> bool:
         if self.holding and len(self.on_hold) >= ON_HOLD_MAX:
@@ -411,19 +419,19 @@ class World:
                 group.error = ClusterDown("no majority")
             else:
                 self.levels[2].is_current = Allowance(FRESH_JOINS)
-            group.confirm(self.dirty)
+            group.confirm(self.senders_to_flush)
 
     def settle(self) -> None:
-        dirty, self.dirty[:] = list(self.dirty), []
-        for origin in dirty:
+        senders_to_flush, self.senders_to_flush[:] = list(self.senders_to_flush), []
+        for origin in senders_to_flush:
             origin.settle()
 
     def calls(self, commands: list[Any]) -> None:
         for offset, words in commands:
-            row = self.rows[words[0].lower()]
-            if not row.write:
-                self.front.reader.read(self.call, row, words)
-            elif offset or not self.front.reader.write_noop(self.call, row, words):
+            command = self.dispatch_table[words[0].lower()]
+            if not command.write:
+                self.front.reader.read(self.call, command, words)
+            elif offset or not self.front.reader.write_noop(self.call, command, words):
                 try:
                     self.proposer.write(self.call, words, offset)
                 except CommandError as error:
@@ -481,12 +489,14 @@ class World:
     def origin(self, origin: Any) -> dict[str, Any]:
         return {
             "waiting": origin.waiting,
-            "reads": [(group.context, row.name, words) for group, row, words in origin.reads],
+            "reads": [
+                (group.context, command.name, words) for group, command, words in origin.reads
+            ],
             "serial": origin.batch_serial,
             "rides": origin.piggybacks,
             "idle": origin.noop_writes,
             "out": bytes(origin.out),
-            "dirty": origin.dirty,
+            "dirty": origin.needs_flush,
             "may read": origin.may_read(),
         }
 
@@ -513,7 +523,7 @@ class World:
             "log": log,
             "call": self.origin(self.call),
             "lines": [self.line(line) for line in self.slots],
-            "dirty": len(self.dirty),
+            "dirty": len(self.senders_to_flush),
             "stats": (stats.commands, stats.bytes_in, stats.bytes_out),
             "postponed": len(self.front.reader.postponed),
             "starved": len(self.front.held),

@@ -72,7 +72,7 @@ class OwnedDatabase(ScannedDatabase, Protocol):
 
 
 class _Part(NamedTuple):
-    """The attributes that `DigestedRow` needs from a handler's row."""
+    """The attributes that `DigestedRow` needs from a bound command."""
 
     name: str
     function: Callable[..., Any]

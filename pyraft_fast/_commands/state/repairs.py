@@ -100,7 +100,7 @@ class Repairs:
         self._put(SUSPENDED, name, self._code_of(name))
         for oldest in list(self._databases.enter(SUSPENDED).data)[:-SUSPENDED_MAX]:
             self._databases.enter(SUSPENDED).delete(oldest)
-        self._renew_rows()
+        self._renew_commands()
 
     def is_suspect(self, name: str) -> bool:
         """Whether a command has used up its first chance lately."""
@@ -131,9 +131,9 @@ class Repairs:
     def resume(self) -> None:
         """Lift all suspensions."""
         self._databases.change(SUSPENDED, REPAIR, lambda store: store.flush())
-        self._renew_rows()
+        self._renew_commands()
 
-    def _renew_rows(self) -> None:
+    def _renew_commands(self) -> None:
         main = self._databases.enter(0)
         main.agree(main.agreement)
 

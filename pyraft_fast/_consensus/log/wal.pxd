@@ -24,7 +24,7 @@ cdef class Wal:
 
     @cython.locals(size=cython.longlong, first_index=cython.longlong, group=bytes, record=bytes)
     cpdef bytes stage(self, HardState state, list records, bint synced)
-    cpdef landed(self, bint synced)
+    cpdef mark_written(self, bint synced)
     cdef _check_alive(self)
     cdef long long _check(self, HardState state, list records)
     cdef bint _fits(self, long long size)

@@ -13,7 +13,7 @@ not interpret entries or snapshots, and the caller decides when to sync. Its rul
 - The end of each segment is reserved for groups without commands, so that a node can start and be
   elected when the disk has no space for another segment.
 
-One writer at a time may call `append`, `stage`, `landed`, `lost`, `sync`, `seal`, `reset`,
+One writer at a time may call `append`, `stage`, `mark_written`, `lost`, `sync`, `seal`, `reset`,
 `compact`, `rewrite_missing` and `close`. One background thread, which may be the writer, calls
 `prepare_next` and `delete_old`. Any thread may use `read`, `first`, `last` and `wants_upkeep`. A
 lock guards the table of positions and segments. Readers hold it while they read. The writer never
@@ -288,7 +288,7 @@ class Wal:
 
         They belong in the file `fd`, and end at the offset `end`.
 
-        The caller must then call `landed` before any other writing method. Returns None if one
+        The caller must then call `mark_written` before any other writing method. Returns None if one
         write is not enough and `append` must be used: a new segment is due, or the caller will sync
         only this piece (`synced`) and earlier data are not durable. Writer thread.
         """
@@ -304,7 +304,7 @@ class Wal:
         self._accept(state, records, first_index, len(group))
         return group
 
-    def landed(self, synced: bool) -> None:
+    def mark_written(self, synced: bool) -> None:
         """Record that the staged piece is written, and durable if `synced`. Writer thread."""
         if synced:
             self._durable = self.end

@@ -320,7 +320,7 @@ class LogWriter:
             return self._wal.lost(error)
         self._is_writing = False
         self._usual_us += (min(took_us, SLOW_US) - self._usual_us) / 8
-        self._wal.landed(self._is_synced)
+        self._wal.mark_written(self._is_synced)
         if self._is_synced:
             self._groups += 1
             self._is_sealed = False

@@ -125,8 +125,8 @@ class OldRun(ScriptRun):
             super()._check_repeatable(command, words)
         elif command.pages:
             raise CommandError(
-                f"{command.name.upper()} gives other pages on other nodes: only EVAL_RO and EVALSHA_RO "
-                "may call it"
+                f"{command.name.upper()} gives other pages on other nodes: only EVAL_RO and "
+                "EVALSHA_RO may call it"
             )
 
     def call(self, words: list[str]) -> object:

@@ -23,11 +23,11 @@ cdef class Applier:
     cdef public object _system
     cdef public object _host
     cdef object _store, _data_lock, _tracker
-    cdef public object _rows
+    cdef public object _dispatch_table
     cdef public Stopwatch _stopwatch
     cdef public Proposer _proposer
     cdef public ReadQueue _read_queue
-    cdef public list _dirty
+    cdef public list _senders_to_flush
     cdef public object _membership_changed
     cdef public object _track
     cdef public bint _digesting
@@ -92,16 +92,16 @@ cdef class Applier:
     cdef list _own(
         self, unsigned long long incarnation, unsigned long long start, unsigned long long batch
     )
-    cdef _row_of(self, dict known, offset, words)
+    cdef _command_of(self, dict known, offset, words)
     @cython.locals(
         stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
         now=cython.longlong
     )
-    cdef _run_piggybacked(self, BoundCommand row, words, origin)
+    cdef _run_piggybacked(self, BoundCommand command, words, origin)
     @cython.locals(
         plain=BoundCommand, stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
         now=cython.longlong
     )
-    cdef _run(self, row, words, origin)
-    @cython.locals(row=BoundCommand)
+    cdef _run(self, command, words, origin)
+    @cython.locals(command=BoundCommand)
     cdef CommandStats _stats_inside(self, wrapped)

@@ -73,7 +73,7 @@ class Sessions:
             return 0
         return batch - self.last(origin, start)
 
-    def bar(self, removed: Iterable[int]) -> None:
+    def reject_removed(self, removed: Iterable[int]) -> None:
         """Reject all further entries from removed incarnations."""
         self._removed = frozenset(removed)
 

@@ -29,24 +29,24 @@ cdef class CallQueue:
     cdef Window _window
     cdef long long _backlog_bytes, _writes_waiting, _writes_answered
     cdef double _throttled_at
-    cdef object _rows
+    cdef object _dispatch_table
     cdef set _idle
     cdef object _retry_later
     cdef Caller _program
     cdef Caller _thread_caller
     cdef Caller _resuming
 
-    @cython.locals(row=BoundCommand, gate=Gate, is_sent=bint)
+    @cython.locals(command=BoundCommand, gate=Gate, is_sent=bint)
     cpdef bint send_direct(self, Call call, double now) except -1
-    @cython.locals(row=BoundCommand)
+    @cython.locals(command=BoundCommand)
     cpdef submit(self, Call call)
-    cdef _row_of(self, Call call)
-    cdef _admit(self, Call call, BoundCommand row)
+    cdef _command_of(self, Call call)
+    cdef _admit(self, Call call, BoundCommand command)
     cdef bint _is_throttled(self) except -1
     cdef finished(self, Call call)
     cpdef bint is_holding(self) except -1
     cpdef bint lets_go(self, Call call, value) except -1
     @cython.locals(added_bytes=cython.longlong)
-    cdef bint _try(self, Call call, BoundCommand row) except -1
-    cdef _queue(self, Call call, BoundCommand row)
+    cdef bint _try(self, Call call, BoundCommand command) except -1
+    cdef _queue(self, Call call, BoundCommand command)
     cdef _write(self, Call call, offset)

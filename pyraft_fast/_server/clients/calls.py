@@ -108,7 +108,7 @@ class CallQueue:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        rows: DispatchTable,
+        dispatch_table: DispatchTable,
         reader: Reader,
         retry_later: Callable[[], None],
     ) -> None:
@@ -122,8 +122,8 @@ class CallQueue:
         self._window = Window(reader.proposer, reader.read_queue.steady_ns)
         self._writes_waiting = self._writes_answered = 0  # that have passed the window
         self.retry_soon = DeferredCall(loop, self.retry)
-        self._rows = rows
-        self._idle = rows.executor.idle
+        self._dispatch_table = dispatch_table
+        self._idle = dispatch_table.executor.idle
         self._retry_later = retry_later
         self._program = Caller(LEADERLESS_SECONDS_MAX)
         self._thread_caller = Caller()
@@ -134,19 +134,19 @@ class CallQueue:
         """Run a command of the program."""
         if self.held:
             self.retry()
-        row = self._row_of(call)
-        if row is not None and row.whole.write and (self.backlog or self._is_throttled()):
+        command = self._command_of(call)
+        if command is not None and command.whole.write and (self.backlog or self._is_throttled()):
             self._add_to_backlog(call)
         else:
-            self._admit(call, row)
+            self._admit(call, command)
 
-    def _row_of(self, call: Call) -> Any:
-        return self._rows.find_at(call.offset, call.words[0]) if call.words else None
+    def _command_of(self, call: Call) -> Any:
+        return self._dispatch_table.find_at(call.offset, call.words[0]) if call.words else None
 
-    def _admit(self, call: Call, row: BoundCommand | None) -> None:
+    def _admit(self, call: Call, command: BoundCommand | None) -> None:
         if not self.held:
             self._program.deadline = 0.0
-        if self._try(call, row):
+        if self._try(call, command):
             return
         if len(self.held) >= CALLS_MAX:
             call.finish(too_many_calls())
@@ -176,7 +176,7 @@ class CallQueue:
         while self.backlog and not self._is_throttled():
             call = self.backlog.popleft()
             self._backlog_bytes -= _size_of(call.words)
-            self._admit(call, self._row_of(call))
+            self._admit(call, self._command_of(call))
             if self.reader.proposer.is_stuck():
                 self.reader.proposer.backdate(self._throttled_at)
         self._throttled_at = self._loop.time()
@@ -202,19 +202,28 @@ class CallQueue:
         """
         reader = self.reader
         words = call.words
-        row = self._rows.for_calls.get(words[0]) if words and type(words[0]) is str else None
-        if row is None or not row.write or row.prepare is not None or row.unwrap is not None:
+        command = (
+            self._dispatch_table.for_calls.get(words[0])
+            if words and type(words[0]) is str
+            else None
+        )
+        if (
+            command is None
+            or not command.write
+            or command.prepare is not None
+            or command.unwrap is not None
+        ):
             return False
         gate = reader.gate
-        if row.noop_score >= NOOP_SCORE_MIN or gate.router is not None or gate.is_full:
+        if command.noop_score >= NOOP_SCORE_MIN or gate.router is not None or gate.is_full:
             return False
-        if gate.admit(self._thread_caller, row, words) is not None:
+        if gate.admit(self._thread_caller, command, words) is not None:
             return False
         call.calls, is_sent = self, False  # the answer may come before this thread goes on
         self.count += 1
         try:
             is_sent = reader.proposer.send_direct(call, words, now)
-            row.stats.calls += is_sent
+            command.stats.calls += is_sent
         except CommandError:
             pass
         finally:
@@ -237,62 +246,68 @@ class CallQueue:
         """Go on with the calls that wait for the gate, and then with the backlog."""
         while self.held:
             call = self.held.popleft()
-            if not self._try(call, self._row_of(call)):
+            if not self._try(call, self._command_of(call)):
                 self.held.appendleft(call)
                 self._retry_later()
                 return
             self.reader.backdate(self._program.waits_since)
         self._drain_backlog()
 
-    def _try(self, call: Call, row: Any) -> bool:
+    def _try(self, call: Call, command: Any) -> bool:
         words = call.words
-        verdict = self.reader.gate.admit(self._program, None if row is None else row.whole, words)
+        verdict = self.reader.gate.admit(
+            self._program, None if command is None else command.whole, words
+        )
         if verdict is WAIT:
             return False
         if verdict is not None:
-            (self._rows.unknown if row is None else row.whole.stats_for(words)).refuse(verdict)
+            (
+                self._dispatch_table.unknown if command is None else command.whole.stats_for(words)
+            ).refuse(verdict)
             call.finish(verdict)
             return True
-        row = row.chosen_by(words)
-        if row.whole is not row and call.future.is_abandoned:  # it would take a job for nobody
+        command = command.chosen_by(words)
+        if (
+            command.whole is not command and call.future.is_abandoned
+        ):  # it would take a job for nobody
             call.finish(None)
-        elif not (row.write or row.read):
-            call.finish(handed_out(self.reader.run_alone(call, row, words)))
-        elif self.count >= CALLS_MAX or (row.write and self.reader.proposer.flow.is_full):
+        elif not (command.write or command.read):
+            call.finish(handed_out(self.reader.run_alone(call, command, words)))
+        elif self.count >= CALLS_MAX or (command.write and self.reader.proposer.flow.is_full):
             call.finish(too_many_calls())
         else:
             added_bytes = self.reader.proposer.added_bytes
-            self._queue(call, row)
-            if row.write and call.calls is not None:
+            self._queue(call, command)
+            if command.write and call.calls is not None:
                 call.is_in_window = True
                 self._writes_waiting += 1
-                self._window.add(row, self.reader.proposer.added_bytes - added_bytes)
+                self._window.add(command, self.reader.proposer.added_bytes - added_bytes)
         return True
 
-    def resume(self, call: Call, row: BoundCommand) -> None:
+    def resume(self, call: Call, command: BoundCommand) -> None:
         """Run a read or write on behalf of a command that was admitted before."""
-        verdict = self.reader.gate.admit(self._resuming, row, call.words)
+        verdict = self.reader.gate.admit(self._resuming, command, call.words)
         if verdict is None:
-            self._queue(call, row)
+            self._queue(call, command)
         else:
             call.finish(verdict)
 
-    def _queue(self, call: Call, row: BoundCommand) -> None:
+    def _queue(self, call: Call, command: BoundCommand) -> None:
         reader = self.reader
-        stats = row.stats_for(call.words)
+        stats = command.stats_for(call.words)
         stats.calls += 1
         call.calls = self
         self.count += 1
         if call.read_mode is None:
             call.read_mode = reader.read_queue.default
-        if not row.write:
-            reader.read(call, row, call.words)
+        if not command.write:
+            reader.read(call, command, call.words)
             call.settle()  # a local read is answered already
             return
-        if row.noop_score < NOOP_SCORE_MIN and row.name in self._idle:
-            row.noop_score += 1  # the log shows which writes of machines change nothing
-        if call.offset > 0 or not reader.write_noop(call, row, call.words):
-            self._write(call, row.offset)
+        if command.noop_score < NOOP_SCORE_MIN and command.name in self._idle:
+            command.noop_score += 1  # the log shows which writes of machines change nothing
+        if call.offset > 0 or not reader.write_noop(call, command, call.words):
+            self._write(call, command.offset)
 
     def write_last(self, call: Call) -> None:
         """Write an entry that completes an admitted command, even while the node stops."""

@@ -33,7 +33,7 @@ def held_bytes(client: Connection) -> int:
         words += len(command)
         size += sum(map(len, command))
     size += unsent_bytes(client) + client.input.parser.pending + words * WORD_BYTES
-    size += sum(map(len, getattr(client.rows, "prefixes", ())))  # of a `TrackedClient`
+    size += sum(map(len, getattr(client.dispatch_table, "prefixes", ())))  # of a `TrackedClient`
     watched = client.front.watching.by_client.get(client)
     for part in (client.transaction, watched, subscriptions.find(client)):
         size += getattr(part, "nbytes", 0)

@@ -28,7 +28,7 @@ cdef class Connection(Origin):
     cdef readonly InputBuffer input
     cdef readonly ReplyBudget budget
     cdef public Caller caller
-    cdef public object rows
+    cdef public object dispatch_table
     cdef public long long offset
     cdef public dict known
     cdef public object transaction

@@ -66,7 +66,7 @@ def _is_plain(value: object) -> bool:
 class Mode(Protocol):
     """A state in which a client's commands mean something else: after MULTI, or SUBSCRIBE."""
 
-    def accept(self, connection: Connection, row: BoundCommand, words: list[str]) -> object:
+    def accept(self, connection: Connection, command: BoundCommand, words: list[str]) -> object:
         """Take a command that the gate has admitted."""
 
 
@@ -78,14 +78,14 @@ class Connection(Origin):
         self.front = front
         self.id = 0
         self.info = ClientInfo()
-        self.input = InputBuffer(front.limits.new_parser(front.rows.value_filter))
+        self.input = InputBuffer(front.limits.new_parser(front.dispatch_table.value_filter))
         self.budget = ReplyBudget(front.host, front.proposer)
         self.caller: Any = Caller()  # its `permissions.ClientIdentity`, once it is connected
         # `DispatchTable`, or `TrackedClient` while the client caches keys.
-        self.rows: Any = front.rows
+        self.dispatch_table: Any = front.dispatch_table
         self.read_mode = front.read_queue.default
         self.offset = 0  # selects the database; see `_commands.state.databases`
-        self.known = front.rows.known  # cached rows of that database
+        self.known = front.dispatch_table.known  # cached commands of that database
         self.transaction: Mode | None = None
         self.last_command = ""
         self.blocked = False  # later commands must wait for the running one
@@ -136,9 +136,9 @@ class Connection(Origin):
         if self.parked is not None:
             self.parked.leave(None)
         # The client meant its writes, even those that we guessed would change nothing.
-        for group, row, words in self.withdraw_reads():
-            if row.write:
-                self.queue_read(group, row, words)
+        for group, command, words in self.withdraw_reads():
+            if command.write:
+                self.queue_read(group, command, words)
         if self.reads.size:
             self.counts_from = self.front.loop.time()
             self.front.proposer.propose_queued(self)
@@ -159,24 +159,24 @@ class Connection(Origin):
         self.front.held[self] = None
         self.front.retry_later()
 
-    def run_alone(self, row: BoundCommand, words: list[str]) -> None:
+    def run_alone(self, command: BoundCommand, words: list[str]) -> None:
         """Run a command that no other command of this connection may overtake."""
-        stats = row.whole.stats_for(words)
+        stats = command.whole.stats_for(words)
         stats.calls += 1
-        if row.connection:
-            self.last_command = row.name
-            value = row.perform(self, words)
+        if command.connection:
+            self.last_command = command.name
+            value = command.perform(self, words)
             if isinstance(value, HandlerError):  # it may have queued a write, or blocked for ever
                 self.abort()
                 if not self.front.proposer.is_intact():
                     raise value.__cause__ or value
                 return
         else:
-            value = self.front.reader.run_alone(self, row, words)
+            value = self.front.reader.run_alone(self, command, words)
         if not isinstance(value, Future):
-            self.reply(value, row)
+            self.reply(value, command)
         elif value.done():
-            self.reply(value.value, row)
+            self.reply(value.value, command)
         else:
             self.block()
             if isinstance(value, ParkedReply):
@@ -185,7 +185,7 @@ class Connection(Origin):
                 if self._expects_single_server():
                     value.outlast_outages()
             call_soon = self.front.loop.call_soon_threadsafe
-            value.add_serving_callback(lambda done: call_soon(self.unblock, done.value, row))
+            value.add_serving_callback(lambda done: call_soon(self.unblock, done.value, command))
 
     def _update_reading(self) -> None:
         """Stop reading from the socket while commands wait for the node.
@@ -218,7 +218,7 @@ class Connection(Origin):
     def enter(self, offset: int) -> None:
         """Select the database at `offset`."""
         self.offset = offset
-        self.known = self.rows.known_at(offset)
+        self.known = self.dispatch_table.known_at(offset)
 
     def deselect(self) -> None:
         """After a refused SELECT, keep the client from using database 0 by mistake."""
@@ -247,7 +247,7 @@ class Connection(Origin):
         """Like `receive`, for messages that are already encoded."""
         out = self.out
         out += messages
-        if not self.dirty or len(out) > self.front.subscriber_bytes_max:
+        if not self.needs_flush or len(out) > self.front.subscriber_bytes_max:
             self._schedule_push(len(out))
 
     def _schedule_push(self, unread: int) -> None:
@@ -259,8 +259,8 @@ class Connection(Origin):
             unread += self.transport.get_write_buffer_size()
         if unread > self.front.subscriber_bytes_max:
             self.cut()
-        elif not self.dirty:
-            self.wake(self.front.proposer.dirty)
+        elif not self.needs_flush:
+            self.wake(self.front.proposer.senders_to_flush)
             self.front.flush_soon()  # a read can cause messages, too
 
     def proceed(self) -> None:
@@ -368,7 +368,7 @@ class Connection(Origin):
         self.abort()
 
     def reply(self, value: object, source: object = None) -> None:
-        """Answer the newest command, after any earlier answers. `source` is its handler's row."""
+        """Answer the newest command, `source`, after any earlier answers."""
         if self.waiting:
             due = self.answered + self.waiting
             self.late_at = self.late_at or due
@@ -506,8 +506,8 @@ class Fanout(Origin):
                     deliver_each(listeners, message)
                     return
             self.listeners = listeners
-            if not self.dirty:
-                self.wake(self.front.proposer.dirty)
+            if not self.needs_flush:
+                self.wake(self.front.proposer.senders_to_flush)
                 self.front.flush_soon()
         self.out += message.encoded[2] or message.encode(2)
         if len(self.out) > bounds.output_bytes_pause:

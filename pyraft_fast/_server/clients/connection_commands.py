@@ -80,7 +80,7 @@ def hello(connection: Connection, words: Words) -> object:
 def _identity(connection: Connection) -> dict[str, object]:
     """Tell our own clients which cluster they have reached; see `client._binding`."""
     front = connection.front
-    members, groups = front.members(), front.rows.router.state
+    members, groups = front.members(), front.dispatch_table.router.state
     group = f"{members.cluster:016x}" if members.cluster else ""
     cluster = group
     if front.gate.mode == "cluster":
@@ -139,9 +139,9 @@ def acl(connection: Connection, words: Words) -> object:
     if len(words) == 2 and words[1].lower() == "whoami":
         return connection.caller.user.name
     front = connection.front
-    row = front.rows.find_at(0, "acl")
-    if row is not None:
-        connection.run_alone(row, words)
+    command = front.dispatch_table.find_at(0, "acl")
+    if command is not None:
+        connection.run_alone(command, words)
     return NO_REPLY
 
 
@@ -196,7 +196,7 @@ def select(connection: Connection, words: Words) -> Status:
     try:
         if words[1] != "0" and (refusal := front.gate.unavailable()) is not None:
             raise refusal  # the number of databases is not known yet
-        connection.enter(front.rows.select(words[1]))
+        connection.enter(front.dispatch_table.select(words[1]))
     except RaftException:
         connection.deselect()
         raise
@@ -299,7 +299,7 @@ def _pack_calls(connection: Connection) -> RawReply:
     front = connection.front
     is_listening = subscriptions.find(connection) is not None or connection in front.monitors
     is_busy = connection.waiting or connection.transaction is not None
-    if is_listening or is_busy or connection.rows is not front.rows:
+    if is_listening or is_busy or connection.dispatch_table is not front.dispatch_table:
         raise CommandError("only an idle connection without tracking can carry packed calls")
     connection.emit(OK)
     connection.is_packed = True

@@ -7,12 +7,12 @@ from pyraft_fast._commands.gate cimport Caller, Gate
 
 
 cdef class DirectRead:
-    cdef public BoundCommand row
+    cdef public BoundCommand command
     cdef public Py_ssize_t fines
 
 
 cdef class DirectReads:
-    cdef object _rows, _state
+    cdef object _dispatch_table, _state
     cdef Front _front
     cdef object _host
     cdef Gate _gate
@@ -20,7 +20,7 @@ cdef class DirectReads:
     cdef Caller _caller
     cdef bint _is_possible
     cdef dict _reads
-    cdef long long _rows_version
+    cdef long long _table_version
     cdef long long _ended_ns
     cdef long long _burst_ns, _gave_way_ns
     cdef object _context
@@ -32,8 +32,8 @@ cdef class DirectReads:
     cdef DirectRead _find(self, name)
     cdef bint _admits(self, ReadMode level, DirectRead read, words) except -1
     @cython.locals(
-        row=BoundCommand, began_ns=cython.longlong, ended_ns=cython.longlong, gives_way=bint
+        command=BoundCommand, began_ns=cython.longlong, ended_ns=cython.longlong, gives_way=bint
     )
     cdef _read(self, ReadMode level, DirectRead read, words)
-    cdef _perform(self, BoundCommand row, words)
-    cdef _count(self, ReadMode level, BoundCommand row, words, long long took_ns)
+    cdef _perform(self, BoundCommand command, words)
+    cdef _count(self, ReadMode level, BoundCommand command, words, long long took_ns)

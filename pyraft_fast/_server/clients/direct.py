@@ -47,8 +47,8 @@ READ_NS_MIN: Final = 2000  # what a read counts for at least, in case the clock 
 class DirectRead:
     """A command that only reads, and never blocks."""
 
-    def __init__(self, row: BoundCommand) -> None:
-        self.row = row
+    def __init__(self, command: BoundCommand) -> None:
+        self.command = command
         self.fines = 0
 
 
@@ -56,7 +56,7 @@ class DirectReads:
     """The reads of one node that run in their callers' threads. Any thread may use it."""
 
     def __init__(self, shard: Shard, front: Front) -> None:
-        self._rows = shard.rows
+        self._dispatch_table = shard.dispatch_table
         self._state = shard.state
         self._front = front
         self._host = front.host
@@ -66,7 +66,7 @@ class DirectReads:
         # Replies may have to be held back, and a greenlet must not hold the locks of a thread.
         self._is_possible = shard.reader.holder is None and not has_greenlets()
         self._reads: dict[str, DirectRead | None] = {}  # looked up in the serving thread
-        self._rows_version = -1
+        self._table_version = -1
         self._ended_ns = 0  # when the last read ended
         self._burst_ns = 0
         self._gave_way_ns = 0
@@ -128,31 +128,37 @@ class DirectReads:
 
     def _find(self, name: str) -> DirectRead | None:
         """A command by its name. A new name is looked up for the next time."""
-        if self._rows_version == self._rows.version and name in self._reads:
+        if self._table_version == self._dispatch_table.version and name in self._reads:
             return self._reads[name]
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._front.loop.call_soon_threadsafe(self._look_up, name)
         return None
 
     def _look_up(self, name: str) -> None:
-        rows = self._rows
-        version = rows.version
-        row = rows.find_at(0, name)
-        known = self._reads if version == self._rows_version else {}
-        self._reads = {**known, name: DirectRead(row) if row is not None and row.read else None}
-        self._rows_version = version
+        dispatch_table = self._dispatch_table
+        version = dispatch_table.version
+        command = dispatch_table.find_at(0, name)
+        known = self._reads if version == self._table_version else {}
+        self._reads = {
+            **known,
+            name: DirectRead(command) if command is not None and command.read else None,
+        }
+        self._table_version = version
 
     def _admits(self, level: ReadMode, read: DirectRead, words: Words) -> bool:
         """Whether the data may be read now, and are as current as the level requires."""
         state = self._state
-        if self._rows.version != self._rows_version or self._reads.get(words[0]) is not read:
+        if (
+            self._dispatch_table.version != self._table_version
+            or self._reads.get(words[0]) is not read
+        ):
             return False  # an entry has changed what the name means
         if state.is_ending() or not state.started.done() or self._front.calls.held:
             return False
         if self._front.monitors and self._front.workers:  # only the serving thread can show it
             return False
         gate = self._gate
-        if gate.router is not None or gate.admit(self._caller, read.row, words) is not None:
+        if gate.router is not None or gate.admit(self._caller, read.command, words) is not None:
             return False
         try:
             return bool(level.is_current is not None and level.is_current())
@@ -161,19 +167,19 @@ class DirectReads:
 
     def _read(self, level: ReadMode, read: DirectRead, words: Words) -> Future | None:
         queue = self._queue
-        row = read.row
+        command = read.command
         began_ns = queue.steady_ns()
         self._host.store.begin_read(queue.clock_ms)
         self._must_repeat = False
         try:
-            value = handed_out(self._perform(row, words))
+            value = handed_out(self._perform(command, words))
         except NeedsServingThread:
             return None
         if self._must_repeat:
             return None
         ended_ns = queue.steady_ns()
-        self._count(level, row, words, ended_ns - began_ns)
-        row.stats.missed += value is None
+        self._count(level, command, words, ended_ns - began_ns)
+        command.stats.missed += value is None
         if ended_ns - began_ns > SLOW_NS:
             read.fines += SLOW_FINE
         if began_ns - self._ended_ns > PAUSE_NS:
@@ -186,32 +192,32 @@ class DirectReads:
             self._gave_way_ns = began_ns
         return CompletedFuture(words, value, gives_way)
 
-    def _perform(self, row: BoundCommand, words: Words) -> object:
-        """Like `row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
+    def _perform(self, command: BoundCommand, words: Words) -> object:
+        """Like `perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
         try:
-            return self._context.run(row.function, self._host, copy_command(words))
+            return self._context.run(command.function, self._host, copy_command(words))
         except RaftException as error:
-            row.stats.fail(error)
+            command.stats.fail(error)
             return error
         except Exception as error:
-            return row.failure(error)
+            return command.failure(error)
         except SystemExit as error:
-            if self._exits(row, words):
-                return row.failure(error)
+            if self._exits(command, words):
+                return command.failure(error)
             raise
 
-    def _exits(self, row: BoundCommand, words: Words) -> bool:
+    def _exits(self, command: BoundCommand, words: Words) -> bool:
         """Run a read again, to tell its own sys.exit() from that of a signal handler."""
         try:
-            row.function(self._host, copy_command(words))
+            command.function(self._host, copy_command(words))
         except (Exception, SystemExit, NeedsServingThread) as error:
             return isinstance(error, SystemExit)
         return False
 
-    def _count(self, level: ReadMode, row: BoundCommand, words: Words, took_ns: int) -> None:
+    def _count(self, level: ReadMode, command: BoundCommand, words: Words, took_ns: int) -> None:
         level.at_once.count += 1
-        row.stats.calls += 1
-        row.stats.times.add(took_ns, 1)
+        command.stats.calls += 1
+        command.stats.times.add(took_ns, 1)
         self._front.stats.commands += 1
         stopwatch = self._front.reader.stopwatch
         if took_ns >= stopwatch.slow_ns and stopwatch.on_slow is not None:

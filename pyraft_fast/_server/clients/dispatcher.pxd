@@ -37,7 +37,7 @@ cdef class Dispatcher:
     @cython.locals(client=Connection, available=Py_ssize_t, commands=list)
     cdef list _pull(self)
     @cython.locals(
-        client=Connection, front=Front, row=BoundCommand, group=ReadGroup,
+        client=Connection, front=Front, command=BoundCommand, group=ReadGroup,
         taken=Py_ssize_t, added_bytes=cython.longlong,
         reader=Reader, proposer=Proposer, transaction=Transaction
     )
@@ -45,10 +45,10 @@ cdef class Dispatcher:
     @cython.locals(client=Connection, transaction=Transaction)
     cdef _find(self, name)
     @cython.locals(client=Connection, front=Front)
-    cdef ReadGroup _read(self, BoundCommand row, words, ReadGroup group)
+    cdef ReadGroup _read(self, BoundCommand command, words, ReadGroup group)
     cdef ReadGroup _end_transaction(self, Transaction transaction, ReadGroup group)
     @cython.locals(client=Connection)
-    cdef _write(self, BoundCommand row, words)
-    cdef BoundCommand _variant_of(self, BoundCommand row, words)
-    cdef _report(self, BoundCommand row, words)
-    cdef _run_at_once(self, BoundCommand row, words)
+    cdef _write(self, BoundCommand command, words)
+    cdef BoundCommand _variant_of(self, BoundCommand command, words)
+    cdef _report(self, BoundCommand command, words)
+    cdef _run_at_once(self, BoundCommand command, words)

@@ -239,57 +239,59 @@ class Dispatcher:
                 taken += 1
                 continue
             added_bytes = proposer.added_bytes
-            row = self._find(words[0])
-            verdict = front.gate.admit(client.caller, None if row is None else row.whole, words)
+            command = self._find(words[0])
+            verdict = front.gate.admit(
+                client.caller, None if command is None else command.whole, words
+            )
             if verdict is not None:
                 if verdict is WAIT:
                     client.hold()
                     break
-                if not transactions.is_checked_at_exec(client, row, words):
-                    self._refuse(row, words, verdict)
+                if not transactions.is_checked_at_exec(client, command, words):
+                    self._refuse(command, words, verdict)
                     taken += 1
                     if client.closing:
                         break
                     continue
             sent = words
             if client.caller.is_restricted or front.translate is not None:
-                row, words = front.permissions.signed(client, row, words)
-            row = self._variant_of(row, words)
+                command, words = front.permissions.signed(client, command, words)
+            command = self._variant_of(command, words)
             if client.transaction is not None and isinstance(client.transaction, Transaction):
                 transaction = client.transaction
                 if transaction.has_writes:
                     group = reader.run_joined(client, group)
-                if not transaction.accept(client, row, words):
+                if not transaction.accept(client, command, words):
                     break
                 if client.transaction is not transaction:
                     group = self._end_transaction(transaction, group)
             elif client.transaction is not None:
-                client.transaction.accept(client, row, words)
-            elif row.read:
-                group = self._read(row, words, group)
+                client.transaction.accept(client, command, words)
+            elif command.read:
+                group = self._read(command, words, group)
             elif (
-                row.noop is not None
-                and len(words) >= row.noop_least
-                and reader.is_noop(client, row, words)
+                command.noop is not None
+                and len(words) >= command.noop_least
+                and reader.is_noop(client, command, words)
             ):
-                row.stats.calls += 1
-                group = reader.join_noop(client, row, words, group)
-            elif row.at_once:
-                self._run_at_once(row, words)
+                command.stats.calls += 1
+                group = reader.join_noop(client, command, words, group)
+            elif command.at_once:
+                self._run_at_once(command, words)
             else:
                 if group is not None:
                     group = reader.run_joined(client, group)
-                if row.write and client.budget.admits(client, row, words):
-                    self._write(row, words)
-                elif row.write or client.waiting:
+                if command.write and client.budget.admits(client, command, words):
+                    self._write(command, words)
+                elif command.write or client.waiting:
                     break  # earlier commands have to be answered first
                 else:
-                    client.run_alone(row, words)
+                    client.run_alone(command, words)
             taken += 1
-            self._window.add(row, proposer.added_bytes - added_bytes)
-            self._report(row, sent)
+            self._window.add(command, proposer.added_bytes - added_bytes)
+            self._report(command, sent)
             is_full = len(client.out) > bounds.output_bytes_pause or (
-                row.write and proposer.flow.is_full
+                command.write and proposer.flow.is_full
             )
             if is_full or client.closing or client.blocked:
                 break
@@ -306,63 +308,73 @@ class Dispatcher:
         self._exec_answer = self.connection.answered + self.connection.waiting
         return group
 
-    def _variant_of(self, row: BoundCommand, words: list[str]) -> BoundCommand:
-        """The row for these words, if they decide whether the command blocks or runs in steps."""
-        if row.waits_if is not None:
-            return row.chosen_by(words)
-        if row.is_long is not None and self.connection.transaction is None and row.is_long(words):
-            return in_steps(row, self.connection.read_mode, self._front.calls)
-        return row
+    def _variant_of(self, command: BoundCommand, words: list[str]) -> BoundCommand:
+        """The variant of a command for words that decide whether it blocks or runs in steps."""
+        if command.waits_if is not None:
+            return command.chosen_by(words)
+        if (
+            command.is_long is not None
+            and self.connection.transaction is None
+            and command.is_long(words)
+        ):
+            return in_steps(command, self.connection.read_mode, self._front.calls)
+        return command
 
-    def _report(self, row: BoundCommand, words: list[str]) -> None:
+    def _report(self, command: BoundCommand, words: list[str]) -> None:
         """Tell client-side caching and the monitors of a dispatched command."""
-        if self.connection.rows is not self._front.rows:
-            self.connection.rows.advance(row.name)
-        if self._front.monitors and row.name != "monitor":
+        if self.connection.dispatch_table is not self._front.dispatch_table:
+            self.connection.dispatch_table.advance(command.name)
+        if self._front.monitors and command.name != "monitor":
             monitor.show(self.connection, words)
 
     def _find(self, name: str) -> Any:
-        """The row of a command, or None."""
+        """The command with this name, or None."""
         client = self.connection
         if client.transaction is not None and isinstance(client.transaction, Transaction):
             transaction = client.transaction
             if transaction.offset != client.offset:
-                return client.rows.find(name, transaction.offset)
-        row = client.known.get(name)
-        return client.rows.find(name, client.offset) if row is None else row
+                return client.dispatch_table.find(name, transaction.offset)
+        command = client.known.get(name)
+        return client.dispatch_table.find(name, client.offset) if command is None else command
 
-    def _run_at_once(self, row: BoundCommand, words: list[str]) -> None:
-        row.stats.calls += 1
-        self.connection.reply(row.function(self.connection, words))
+    def _run_at_once(self, command: BoundCommand, words: list[str]) -> None:
+        command.stats.calls += 1
+        self.connection.reply(command.function(self.connection, words))
 
     def _unpack(self, words: list[str]) -> list[str]:
         """The words of a packed call, or none if it has been refused."""
         try:
-            return unpack_call(words, self._row_of_call)
+            return unpack_call(words, self._command_of_call)
         except CommandError as error:
             self.connection.reply(error)
             return []
 
-    def _row_of_call(self, name: str) -> Any:
+    def _command_of_call(self, name: str) -> Any:
         return self._find(name)
 
-    def _refuse(self, row: BoundCommand | None, words: list[str], error: RaftException) -> None:
+    def _refuse(self, command: BoundCommand | None, words: list[str], error: RaftException) -> None:
         client = self.connection
-        if (row is None or not row.least <= len(words) <= row.most) and is_http(words):
+        if (command is None or not command.least <= len(words) <= command.most) and is_http(words):
             client.close()
             error = http_error()
-        elif row is not None and row.name == "select" and words[1:] != ["0"]:
+        elif command is not None and command.name == "select" and words[1:] != ["0"]:
             client.deselect()
-        error = transactions.refused(client, row, error)
-        if client.rows is not self._front.rows:
-            client.rows.advance(words[0].lower())
-        (self._front.rows.unknown if row is None else row.whole.stats_for(words)).refuse(error)
+        error = transactions.refused(client, command, error)
+        if client.dispatch_table is not self._front.dispatch_table:
+            client.dispatch_table.advance(words[0].lower())
+        (
+            self._front.dispatch_table.unknown
+            if command is None
+            else command.whole.stats_for(words)
+        ).refuse(error)
         client.reply(error)
 
-    def _read(self, row: BoundCommand, words: Words, group: ReadGroup | None) -> ReadGroup | None:
+    def _read(
+        self, command: BoundCommand, words: Words, group: ReadGroup | None
+    ) -> ReadGroup | None:
         client = self.connection
         front = self._front
-        row.stats.calls += 1
+        command.stats.calls += 1
         # After RPUSH has woken a client, LLEN must not count the element that this client gets.
         if front.promised and not (
             client.is_packed
@@ -371,15 +383,15 @@ class Dispatcher:
         ):
             front.proposer.follow(client)
         if front.proposer.may_piggyback(client):
-            front.proposer.piggyback(client, row, words)
+            front.proposer.piggyback(client, command, words)
             return group
-        return front.reader.join(client, row, words, group)
+        return front.reader.join(client, command, words, group)
 
-    def _write(self, row: BoundCommand, words: list[str]) -> None:
+    def _write(self, command: BoundCommand, words: list[str]) -> None:
         client = self.connection
-        stats = row.stats_for(words)
+        stats = command.stats_for(words)
         stats.calls += 1
         try:
-            self._front.proposer.write(client, words, row.offset)
+            self._front.proposer.write(client, words, command.offset)
         except CommandError as error:
             client.reply(error)

@@ -18,7 +18,7 @@ cdef class Stats:
 cdef class Front:
     cdef public object loop
     cdef public object flush_soon
-    cdef public object rows
+    cdef public object dispatch_table
     cdef public Reader reader
     cdef public ReadQueue read_queue
     cdef public long long last_heard

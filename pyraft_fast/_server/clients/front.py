@@ -56,27 +56,28 @@ class Stats:
 class Front:
     """The parts that all clients share. Loop thread only.
 
-    `flush_soon` settles the dirty origins at the end of the turn. Clients' ids follow `last_id`.
+    `flush_soon` settles the origins that have answers at the end of the turn. Clients' ids follow
+    `last_id`.
     """
 
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        rows: DispatchTable,
+        dispatch_table: DispatchTable,
         reader: Reader,
         flush_soon: Callable[[], None],
         last_id: int = 0,
     ) -> None:
         self.loop = loop
         self.flush_soon = flush_soon
-        self.rows = rows
+        self.dispatch_table = dispatch_table
         self.reader = reader
         self.host = reader.host
         self.gate = reader.gate
         self.proposer = reader.proposer
         self.read_queue = reader.read_queue
         self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
-        self.calls = CallQueue(loop, rows, reader, self.retry_later)
+        self.calls = CallQueue(loop, dispatch_table, reader, self.retry_later)
         self.clients: dict[int, Connection] = {}
         self.workers: dict[Any, None] = {}  # the connections of a web server's other workers
         self.held: dict[Connection, None] = {}  # by the gate, or because the proposer is full
@@ -87,7 +88,7 @@ class Front:
         self.watching: Any = None  # `ClientWatches`
         self.members: Callable[[], Members] = lambda: NOBODY
         self.stats = Stats()
-        self.slow_log = SlowLog(reader.stopwatch, rows.executor.secrets)
+        self.slow_log = SlowLog(reader.stopwatch, dispatch_table.executor.secrets)
         self.is_parting = False  # the node stops: a refusal also ends its connection
         self.is_cut_off = False  # for so long that waiting clients were disconnected
         self.clock = loop.time()  # advances once a second
@@ -168,7 +169,7 @@ class Front:
         """Let the connections and calls that were held try again."""
         held, self.held = self.held, {}
         for connection in held:
-            connection.wake(self.proposer.dirty)
+            connection.wake(self.proposer.senders_to_flush)
         if self.calls.is_holding():
             self.calls.retry_soon()
         self.flush_soon()
@@ -176,7 +177,7 @@ class Front:
     def halt(self, reason: str) -> None:
         """The node's state may be wrong, so no answer that came from it may leave."""
         error = Uncertain(f"{reason}; the command may have been executed")
-        for origin in [*self.proposer.dirty, *self.clients.values(), *self.workers]:
+        for origin in [*self.proposer.senders_to_flush, *self.clients.values(), *self.workers]:
             origin.lapse(error)
 
     def is_stopping(self) -> bool:

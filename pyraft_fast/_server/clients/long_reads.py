@@ -14,20 +14,20 @@ from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast.future import Future
 
 
-def in_steps(row: BoundCommand, level: ReadMode, calls: CallQueue) -> BoundCommand:
-    """A row that blocks its connection until the read `row` has built its answer."""
+def in_steps(command: BoundCommand, level: ReadMode, calls: CallQueue) -> BoundCommand:
+    """A command that blocks its connection until the read `command` has built its answer."""
 
     def read(node: Context, words: Words) -> object:
         node.store.background_jobs.may_answer = True
         try:
-            return row.function(node, words)
+            return command.function(node, words)
         finally:
             node.store.background_jobs.may_answer = False
 
     def begin(node: object, words: Words) -> Future:
-        call = Call(words, row.offset, Future(words))
+        call = Call(words, command.offset, Future(words))
         call.read_mode = level
-        calls.resume(call, row.as_read(read))
+        calls.resume(call, command.as_read(read))
         return call.future
 
-    return BoundCommand(row.name, begin, row.least, row.most, row.failures)
+    return BoundCommand(command.name, begin, command.least, command.most, command.failures)

@@ -133,7 +133,7 @@ def latency(connection: Connection, words: Words) -> Reply:
 
 
 def _histograms(connection: Connection, names: list[str]) -> Map:
-    command_stats = connection.front.rows.command_stats
+    command_stats = connection.front.dispatch_table.command_stats
     found = Map()
     for name in names or sorted(command_stats):
         times = command_stats[name].times if name in command_stats else None
@@ -217,7 +217,10 @@ def show_own_call(front: Front, words: Words) -> None:
 
 
 def _show(front: Front, offset: int, peer: str, words: Words) -> None:
-    texts = [as_text(word) for word in without_secret_arguments(words, front.rows.executor.secrets)]
+    texts = [
+        as_text(word)
+        for word in without_secret_arguments(words, front.dispatch_table.executor.secrets)
+    ]
     shown = " ".join(map(quoted, shortened(texts, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)))
     line = _line(f"{time.time():.6f} [{database_at(offset)} {peer}] {shown}")
     for monitor in list(front.monitors):

@@ -179,7 +179,7 @@ class Permissions:
         return refused(denial, caller.user.name)
 
     def _plan(self, user: User, command: Signature) -> Plan | None:
-        version = self._front.rows.version
+        version = self._front.dispatch_table.version
         if user.plans is None or user.plans[0] != version or len(user.plans[1]) >= PLANS_MAX:
             user.plans = version, {}
         plans: dict[str, Plan | None] = user.plans[1]
@@ -210,20 +210,20 @@ class Permissions:
         return denial
 
     def signed(
-        self, connection: Connection, row: BoundCommand, words: Words
+        self, connection: Connection, command: BoundCommand, words: Words
     ) -> tuple[BoundCommand, Words]:
         """Add the user's name to a script. Other commands are returned as they are."""
-        if not row.spec.runs_script and row.name != ONCE:
-            return row, words
-        envelope, command = split_envelope(words)
-        wrapper = wrapper_of(command[0].lower())
+        if not command.spec.runs_script and command.name != ONCE:
+            return command, words
+        envelope, inner = split_envelope(words)
+        wrapper = wrapper_of(inner[0].lower())
         if not wrapper:
-            return row, words
+            return command, words
         user = connection.caller.user
         signature = signature_of(self.users, user)
-        words = wrap(envelope, [wrapper, signature, *command])
-        found = connection.rows.find(words[0], row.offset)
-        return found or row.failing(refused(Denial(COMMAND, 0, row.name), user.name)), words
+        words = wrap(envelope, [wrapper, signature, *inner])
+        found = connection.dispatch_table.find(words[0], command.offset)
+        return found or command.failing(refused(Denial(COMMAND, 0, command.name), user.name)), words
 
     # Changes from the log
 

@@ -28,17 +28,17 @@ class ReplyBudget:
         self.due_bytes = 0  # estimated reply size of the writes in flight
         self.unestimated = 0  # single-key writes since the last estimate
 
-    def admits(self, origin: Origin, row: BoundCommand, words: list[str]) -> bool:
+    def admits(self, origin: Origin, command: BoundCommand, words: list[str]) -> bool:
         """Whether a write, and the reads queued before it, can join the open batch."""
         if origin.queued_count and origin.queued_count > self._proposer.piggybacks_left(origin):
             return False
         return (
-            row.estimate_reply is None
-            or len(words) < row.estimate_least
-            or self._reserve(origin, row, words)
+            command.estimate_reply is None
+            or len(words) < command.estimate_least
+            or self._reserve(origin, command, words)
         )
 
-    def _reserve(self, origin: Origin, row: BoundCommand, words: list[str]) -> bool:
+    def _reserve(self, origin: Origin, command: BoundCommand, words: list[str]) -> bool:
         """Reserve room for the estimated reply of a write. Returns False if too much is due."""
         times = 1
         if origin.waiting == 0:
@@ -48,7 +48,7 @@ class ReplyBudget:
             if self.unestimated < ESTIMATED_ONE_IN:
                 return True
             times = ESTIMATED_ONE_IN
-        reply_bytes = times * self._reply_bytes(row, words)
+        reply_bytes = times * self._reply_bytes(command, words)
         if origin.waiting and self.due_bytes + reply_bytes > bounds.due_bytes_max:
             return False
         self.due_bytes += reply_bytes
@@ -58,10 +58,10 @@ class ReplyBudget:
     def admits_all(self, origin: Origin, commands: list[tuple[BoundCommand, list[str]]]) -> bool:
         """Whether a transaction can join the open batch, as `admits` decides for one write."""
         writes = reply_bytes = 0
-        for row, words in commands:
-            writes += row.write
-            if row.estimate_reply is not None and len(words) >= row.estimate_least:
-                reply_bytes += self._reply_bytes(row, words)
+        for command, words in commands:
+            writes += command.write
+            if command.estimate_reply is not None and len(words) >= command.estimate_least:
+                reply_bytes += self._reply_bytes(command, words)
         if not writes:
             return True
         if origin.queued_count + len(commands) - writes > self._proposer.piggybacks_left(origin):
@@ -73,11 +73,13 @@ class ReplyBudget:
         self.due_bytes = reply_bytes
         return True
 
-    def _reply_bytes(self, row: BoundCommand, words: list[str]) -> int:
+    def _reply_bytes(self, command: BoundCommand, words: list[str]) -> int:
         try:
-            return 0 if row.estimate_reply is None else row.estimate_reply(self._host, words)
+            return (
+                0 if command.estimate_reply is None else command.estimate_reply(self._host, words)
+            )
         except RaftException:
             return 0
         except BaseException as error:
-            row.failure(error)
+            command.failure(error)
             return 0

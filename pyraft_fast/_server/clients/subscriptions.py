@@ -160,7 +160,7 @@ def _pipelined_subscriptions(connection: Connection) -> list[Words]:
     def is_subscription(words: Words) -> bool:
         if words[0].lower() not in SUBSCRIBING:
             return False
-        return front.gate.admit(caller, front.rows.find(words[0]), words) is None
+        return front.gate.admit(caller, front.dispatch_table.find(words[0]), words) is None
 
     # A denied subscription would pass the gate twice, and appear twice in ACL LOG.
     return [] if caller.is_restricted else connection.input.pop_held_while(is_subscription)
@@ -176,7 +176,9 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
         error = CommandError(f"a connection has at most {SUBSCRIPTIONS_MAX:,} subscriptions")
         encode_into(out, error, connection.proto)
         return
-    if kind == SHARDED and (moved := connection.front.rows.router.refusal(slot_of(words[1]))):
+    if kind == SHARDED and (
+        moved := connection.front.dispatch_table.router.refusal(slot_of(words[1]))
+    ):
         encode_into(out, moved, connection.proto)  # its slot has left since it was admitted
         return
     channels.clients[connection] = subscriber
@@ -280,14 +282,14 @@ def close_all(host: Host, reason: str) -> None:
 class SubscriberMode:
     """Takes the commands of a RESP2 subscriber, in the place of a transaction."""
 
-    def accept(self, connection: Connection, row: BoundCommand, words: Words) -> None:
+    def accept(self, connection: Connection, command: BoundCommand, words: Words) -> None:
         """Take a command that the gate has admitted."""
-        if row.name == "ping":
+        if command.name == "ping":
             connection.reply(["pong", words[1] if len(words) > 1 else ""])
-        elif row.name in ALLOWED:
-            connection.run_alone(row, words)
+        elif command.name in ALLOWED:
+            connection.run_alone(command, words)
         else:
-            connection.reply(_out_of_place(row.name, words))
+            connection.reply(_out_of_place(command.name, words))
 
 
 LISTENING: Final = SubscriberMode()

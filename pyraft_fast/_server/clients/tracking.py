@@ -57,7 +57,7 @@ class TrackedClient:
         self.caching = False  # CLIENT CACHING applies to the next command
         self.is_broken = False  # the other connection is gone
         self.reads_together = False  # its last read was part of a transaction
-        self.rows: DispatchTable = connection.front.rows
+        self.dispatch_table: DispatchTable = connection.front.dispatch_table
         self.known: Final[
             dict[str, BoundCommand]
         ] = {}  # always empty, so every command calls `find`
@@ -69,26 +69,26 @@ class TrackedClient:
 
     def find(self, name: str, offset: int = 0) -> BoundCommand | None:
         """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
-        row = self.rows.find(name, offset)
+        command = self.dispatch_table.find(name, offset)
         is_noted = self.caching if OPTIN in self.modes else not self.caching
-        if row is None or not row.read or not is_noted or BCAST in self.modes:
-            return row
-        return self._noting(row)
+        if command is None or not command.read or not is_noted or BCAST in self.modes:
+            return command
+        return self._noting(command)
 
     def advance(self, name: str) -> None:
         """A command was dispatched. CLIENT CACHING lasts for one command, or one transaction."""
         if name != "client" and self.connection.transaction is None:
             self.caching = False
 
-    def _noting(self, row: BoundCommand) -> BoundCommand:
-        keys_of, function = row.spec.keys.of, row.function
+    def _noting(self, command: BoundCommand) -> BoundCommand:
+        keys_of, function = command.spec.keys.of, command.function
 
         def run(node: object, words: Words) -> object:
             self.tracking.record(self, keys_of(words))
             return function(node, words)
 
-        noting = row.as_read(run)
-        noting.least, noting.most = row.least, row.most
+        noting = command.as_read(run)
+        noting.least, noting.most = command.least, command.most
         return noting
 
     # Invalidation
@@ -112,7 +112,7 @@ class TrackedClient:
     def _send(self, message: PubSubMessage) -> None:
         connection = self.connection
         if connection.blocked and self.reads_together:
-            DeferredMessage(connection, message).wake(connection.front.proposer.dirty)
+            DeferredMessage(connection, message).wake(connection.front.proposer.senders_to_flush)
             connection.front.flush_soon()
         else:
             connection.receive(message)
@@ -142,7 +142,9 @@ class TrackingTable(Origin):
         """Turn tracking on for a client, or change its options."""
         client = self.clients.get(connection)
         if client is None:
-            client = self.clients[connection] = connection.rows = TrackedClient(self, connection)
+            client = self.clients[connection] = connection.dispatch_table = TrackedClient(
+                self, connection
+            )
             self._by_number[connection.id] = client
             connection.enter(connection.offset)
             if len(self.clients) == 1:
@@ -156,7 +158,7 @@ class TrackingTable(Origin):
         if client is None:
             return
         del self._by_number[connection.id]
-        connection.rows = connection.front.rows
+        connection.dispatch_table = connection.front.dispatch_table
         connection.enter(connection.offset)
         for prefix in client.prefixes:
             del self._broadcast[prefix][client]
@@ -199,8 +201,8 @@ class TrackingTable(Origin):
             for key in keys:
                 if changed.setdefault(key, author) is not author:
                     changed[key] = None
-            if not self.dirty:
-                self.wake(self._front.proposer.dirty)
+            if not self.needs_flush:
+                self.wake(self._front.proposer.senders_to_flush)
 
     def proceed(self) -> None:
         """Broadcast the changes of this turn, in one message for each prefix, as Redis does."""

@@ -34,21 +34,21 @@ cdef class Transaction(Origin):
     cdef public object slot
     cdef bint _all_have_keys
 
-    cpdef bint accept(self, Connection connection, BoundCommand row, list words) except -1
+    cpdef bint accept(self, Connection connection, BoundCommand command, list words) except -1
     @cython.locals(size=Py_ssize_t, nbytes=Py_ssize_t)
-    cdef _add(self, BoundCommand row, list words)
-    @cython.locals(row=BoundCommand, writes=bint, is_watched=bint)
+    cdef _add(self, BoundCommand command, list words)
+    @cython.locals(command=BoundCommand, writes=bint, is_watched=bint)
     cdef bint _exec(self) except -1
     @cython.locals(budget=ReplyBudget)
     cdef bint _may_pipeline(self) except -1
-    @cython.locals(caller=Caller, row=BoundCommand, at=Py_ssize_t)
+    @cython.locals(caller=Caller, command=BoundCommand, at=Py_ssize_t)
     cdef _admit_again(self)
-    @cython.locals(row=BoundCommand)
+    @cython.locals(command=BoundCommand)
     cdef run_reads(self, host)
     cpdef deliver(self, value, source)
     cdef _keep(self, value, source)
     @cython.locals(begin=Py_ssize_t, proto=int)
-    cpdef encode(self, value, row)
+    cpdef encode(self, value, command)
     cpdef proceed(self)
     cdef _reply(self)
     cdef bint _must_be_one_command(self) except -1

@@ -86,30 +86,30 @@ class Transaction(Origin):
         self._all_have_keys = False
         self.connection.caller.is_queueing = True
 
-    def accept(self, connection: Connection, row: BoundCommand, words: list[str]) -> bool:
+    def accept(self, connection: Connection, command: BoundCommand, words: list[str]) -> bool:
         """Take a command that the gate has admitted. False: it has to come again later."""
         try:
-            if row.connection and row.name == "exec":
+            if command.connection and command.name == "exec":
                 return self._exec()
-            if not (row.connection and row.spec.in_multi):
-                self._add(row.whole, words)  # no command waits inside a transaction
+            if not (command.connection and command.spec.in_multi):
+                self._add(command.whole, words)  # no command waits inside a transaction
                 connection.reply(QUEUED)
             elif connection.waiting:
                 return False
             else:
-                connection.run_alone(row, words)
+                connection.run_alone(command, words)
         except RaftException as error:
             self.is_broken = True
             connection.reply(error)
         return True
 
-    def _add(self, row: BoundCommand, words: list[Any]) -> None:
-        if row.unwrap is not None and row.name == ONCE:
+    def _add(self, command: BoundCommand, words: list[Any]) -> None:
+        if command.unwrap is not None and command.name == ONCE:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
-        if row.has_subcommands:
-            _check_subcommand(row.spec, words)
-        if not (row.write or row.read):
-            row = self._as_read(row, words)
+        if command.has_subcommands:
+            _check_subcommand(command.spec, words)
+        if not (command.write or command.read):
+            command = self._as_read(command, words)
             self._has_data_commands_only = False
         size = 0
         for word in words:
@@ -121,27 +121,27 @@ class Transaction(Origin):
                 f"a transaction has at most {COMMAND_BYTES_MAX:,} bytes, and takes at most "
                 f"{bounds.transaction_memory_bytes_max // MIB} MiB of memory; split it into several"
             )
-        self.commands.append((row, words))
+        self.commands.append((command, words))
         self.nbytes = nbytes
-        self.has_writes = self.has_writes or row.write
-        if row.has_price:
+        self.has_writes = self.has_writes or command.write
+        if command.has_price:
             self._priced += 1
 
-    def _as_read(self, row: BoundCommand, words: list[str]) -> BoundCommand:
+    def _as_read(self, command: BoundCommand, words: list[str]) -> BoundCommand:
         """Turn a command about the connection or the node into a read, to run at its position."""
-        if row.name == SELECT and row.connection:
-            return self._select(row, words)
-        if not (row.at_once or row.spec.chosen_by(words).inline):
+        if command.name == SELECT and command.connection:
+            return self._select(command, words)
+        if not (command.at_once or command.spec.chosen_by(words).inline):
             raise CommandError("Command not allowed inside a transaction")
-        function = row.function
-        subject = self.connection if row.connection else self._front.host
-        return row.as_read(lambda _, words: _at_once(function(subject, words)))
+        function = command.function
+        subject = self.connection if command.connection else self._front.host
+        return command.as_read(lambda _, words: _at_once(function(subject, words)))
 
-    def _select(self, row: BoundCommand, words: list[str]) -> BoundCommand:
+    def _select(self, command: BoundCommand, words: list[str]) -> BoundCommand:
         """A queued SELECT applies to later queued commands at once, and to the client at EXEC."""
         connection = self.connection
         try:
-            offset = self.offset = self._front.rows.select(words[1])
+            offset = self.offset = self._front.dispatch_table.select(words[1])
         except RaftException:
             connection.deselect()
             raise
@@ -150,7 +150,7 @@ class Transaction(Origin):
             connection.enter(offset)
             return Status("OK")
 
-        return row.as_read(enter)
+        return command.as_read(enter)
 
     def _exec(self) -> bool:
         connection = self.connection
@@ -170,10 +170,10 @@ class Transaction(Origin):
             connection.reply([] if verdict is None else verdict)
             return True
         writes = False  # the gate may have replaced some by their errors
-        for row, sent in self.commands:
-            stats = row.stats_for(sent)
+        for command, sent in self.commands:
+            stats = command.stats_for(sent)
             stats.calls += 1
-            writes = writes or row.write
+            writes = writes or command.write
         begin_array(self.out, len(self.commands))
         if watched is not None or (writes and self._must_be_one_command()):
             self._watch = front.watching.propose(self, watched)
@@ -182,10 +182,10 @@ class Transaction(Origin):
             front.proposer.write_together(self, connection, self.commands)
             del self.commands[:]  # freeing them later, out of the CPU's cache, is slower
         elif self._is_pipelined:
-            self.read = _exec_row(len(self.commands))
+            self.read = _exec_command(len(self.commands))
         else:
             self._is_read = True
-            front.reader.read(self, _exec_row(1), exec_words(self))
+            front.reader.read(self, _exec_command(1), exec_words(self))
             if not self.waiting:
                 connection.reply(self._reply())
                 return True
@@ -215,7 +215,7 @@ class Transaction(Origin):
             self._has_data_commands_only
             and self._priced <= 1
             and front.gate.router is None
-            and connection.rows is front.rows
+            and connection.dispatch_table is front.dispatch_table
             and len(self.commands) <= bounds.batch_reads_max
             and budget.admits_all(connection, self.commands)
         )
@@ -227,20 +227,22 @@ class Transaction(Origin):
         caller.is_queueing = False
         if self.is_broken:
             return ExecAbort("Transaction discarded because of previous errors.")
-        for at, (row, words) in enumerate(self.commands):
-            verdict = front.gate.admit(caller, row, words)
+        for at, (command, words) in enumerate(self.commands):
+            verdict = front.gate.admit(caller, command, words)
             if verdict is None:
                 if caller.is_restricted:
-                    self.commands[at] = front.permissions.signed(self.connection, row, words)
+                    self.commands[at] = front.permissions.signed(self.connection, command, words)
             elif isinstance(verdict, OutOfMemory):
                 return ExecAbort(f"Transaction discarded because of: {verdict.wire()}")
             elif isinstance(verdict, (NoPerm, CommandError)):  # as in Redis, the others still run
-                self.commands[at] = row.failing(verdict), words
+                self.commands[at] = command.failing(verdict), words
             else:
                 return verdict
         if front.gate.router is not None:
             try:
-                self.slot, self._all_have_keys = front.rows.router.common_slot(self.commands)
+                self.slot, self._all_have_keys = front.dispatch_table.router.common_slot(
+                    self.commands
+                )
             except CrossSlot as error:
                 return error
         if self._priced > 1 and _steps_of(self.commands, front.host) > TRANSACTION_STEPS_MAX:
@@ -253,9 +255,9 @@ class Transaction(Origin):
     def run_reads(self, host: object) -> object:
         """Run a transaction that only reads, and return its reply. Each read can fail alone."""
         if self.slot is not None:
-            self._front.rows.router.check(self.slot)
-        for row, words in self.commands:
-            self.encode(row.perform(host, words), row)
+            self._front.dispatch_table.router.check(self.slot)
+        for command, words in self.commands:
+            self.encode(command.perform(host, words), command)
         return self._reply()
 
     def deliver(self, value: object, source: object) -> None:
@@ -264,7 +266,7 @@ class Transaction(Origin):
         if self._is_pipelined and not self.waiting:
             # The client's next answer may follow in this very batch, so we cannot wait to settle.
             self.connection.take(self._reply(), None)
-            self.connection.wake(self._front.proposer.dirty)
+            self.connection.wake(self._front.proposer.senders_to_flush)
 
     def _keep(self, value: object, source: object) -> None:
         if self._watch is not None:
@@ -277,17 +279,17 @@ class Transaction(Origin):
         else:
             self.encode(value, source)
 
-    def encode(self, value: Any, row: object) -> None:
-        """Encode the next answer, which `row` has made, or an error if the reply gets too large."""
+    def encode(self, value: Any, command: object) -> None:
+        """Encode a command's answer, or an error if the reply gets too large."""
         begin = len(self.out)
         proto = self.connection.proto
         if issubclass(type(value), Wait):  # a third of the cost of an `isinstance` that fails
             value = value.at_once
-        encode_into(self.out, value, proto, row)
+        encode_into(self.out, value, proto, command)
         if len(self.out) > bounds.reply_bytes_max:
             del self.out[begin:]
             error = f"the answers of a transaction have at most {bounds.reply_bytes_max:,} bytes"
-            encode_into(self.out, CommandError(error), proto, row)
+            encode_into(self.out, CommandError(error), proto, command)
 
     def refuse(self, error: RaftException) -> None:
         """A write's error wins over a read's TRYAGAIN, because the write may have happened."""
@@ -333,12 +335,12 @@ def exec_words(transaction: Transaction) -> ExecWords:
 
 
 @cache
-def _exec_row(read_count: int) -> BoundCommand:
-    """The row of a transaction that runs as one read, and counts as `read_count` reads."""
-    row = BoundCommand("exec", _run_reads, 1, UNLIMITED, {}, UNREPORTED)
-    row.read = True
-    row.read_count = read_count
-    return row
+def _exec_command(read_count: int) -> BoundCommand:
+    """A command for a transaction that runs as one read, and counts as `read_count` reads."""
+    command = BoundCommand("exec", _run_reads, 1, UNLIMITED, {}, UNREPORTED)
+    command.read = True
+    command.read_count = read_count
+    return command
 
 
 def _run_reads(host: object, words: ExecWords) -> object:
@@ -373,9 +375,9 @@ def _steps_of(commands: list[tuple[BoundCommand, list[str]]], host: Host) -> int
     Those for pages and areas are far too high as long as the reply is unknown.
     """
     steps = 0
-    for row, words in commands:
-        spec = row.spec
-        context = inside(host, database_at(row.offset))
+    for command, words in commands:
+        spec = command.spec
+        context = inside(host, database_at(command.offset))
         if spec.price is not None and not spec.pages and spec.group != "geo":
             named = [spec.alias_of or spec.name, *words[1:]]
             steps += min(spec.price(context, named, None), COMMAND_STEPS_MAX)
@@ -391,19 +393,25 @@ def discard(connection: Connection) -> WatchEntry | None:
     return watched
 
 
-def is_checked_at_exec(connection: Connection, row: BoundCommand | None, words: list[str]) -> bool:
+def is_checked_at_exec(
+    connection: Connection, command: BoundCommand | None, words: list[str]
+) -> bool:
     """Redis queues `RPOP key 0 0`, because only the command knows that it has too many words."""
-    if row is None or not isinstance(connection.transaction, Transaction):
+    if command is None or not isinstance(connection.transaction, Transaction):
         return False
-    spec = row.spec
-    return spec.is_built_in and (row.read or row.write) and spec.least < spec.most < len(words) - 1
+    spec = command.spec
+    return (
+        spec.is_built_in
+        and (command.read or command.write)
+        and spec.least < spec.most < len(words) - 1
+    )
 
 
 def refused(
-    connection: Connection, row: BoundCommand | None, error: RaftException
+    connection: Connection, command: BoundCommand | None, error: RaftException
 ) -> RaftException:
     """The gate has refused a command, which spoils its transaction. Returns the error to send."""
-    if row is not None and row.name == "exec" and connection.caller.is_authenticated:
+    if command is not None and command.name == "exec" and connection.caller.is_authenticated:
         discard(connection)
         return ExecAbort(f"Transaction discarded because of: {error.wire().removeprefix('ERR ')}")
     if isinstance(connection.transaction, Transaction):

@@ -52,17 +52,29 @@ class Waiter(ParkedReply):
     """A blocked caller, and the future of its answer."""
 
     __slots__ = (
-        "__weakref__", "born", "database", "has_missed", "has_resumed", "is_built_in",
-        "is_for_connection", "is_trying", "keys", "last_answer", "outlasts_outages", "row", "timer",
-        "wait", "waits",
+        "__weakref__",
+        "born",
+        "command",
+        "database",
+        "has_missed",
+        "has_resumed",
+        "is_built_in",
+        "is_for_connection",
+        "is_trying",
+        "keys",
+        "last_answer",
+        "outlasts_outages",
+        "timer",
+        "wait",
+        "waits",
     )  # fmt: skip
 
     def __init__(
-        self, waits: Waits, row: BoundCommand, words: Words, offset: int, now: float
+        self, waits: Waits, command: BoundCommand, words: Words, offset: int, now: float
     ) -> None:
         super().__init__(words, offset)
         self.waits = waits
-        self.row = row
+        self.command = command
         self.database = database_at(offset)
         self.born = now
         self.keys: tuple[Any, ...] = ()
@@ -122,7 +134,7 @@ class Waiter(ParkedReply):
         """Whether an answer holds elements that its command knows how to put back."""
         if answer is None or answer is self.otherwise or isinstance(answer, BaseException):
             return False
-        return self.row.spec.give_back is not None
+        return self.command.spec.give_back is not None
 
 
 class WaiterCall(Call):
@@ -184,9 +196,9 @@ class Waits:
         """Count the waiters whose first attempt has found nothing. Any thread may ask."""
         return sum(waiter.wait is not None for waiter in list(self.waiters))
 
-    def begin(self, row: BoundCommand, words: Words, offset: int) -> Future:
+    def begin(self, command: BoundCommand, words: Words, offset: int) -> Future:
         """Run a command that may wait; the future gets its answer."""
-        waiter = Waiter(self, row, words, offset, self.loop.time())
+        waiter = Waiter(self, command, words, offset, self.loop.time())
         self.waiters[waiter] = None
         self._queues.setdefault(waiter.database, {})  # watch this database from now on
         self._new.append(waiter)
@@ -199,8 +211,8 @@ class Waits:
                 self.loop.call_soon(self._next_turn)
             self._starts += 1
             waiter = self._new.popleft()
-            waiter.row.noop_score = NOOP_SCORE_MIN  # if there seems to be nothing, skip the log
-            self._front.reader.sample_noop(waiter.row, waiter.words())
+            waiter.command.noop_score = NOOP_SCORE_MIN  # if there seems to be nothing, skip the log
+            self._front.reader.sample_noop(waiter.command, waiter.words())
             self._try(waiter)
 
     def _next_turn(self) -> None:
@@ -211,7 +223,7 @@ class Waits:
         """The words of the next attempt; None if there is nothing to try."""
         revise = None if waiter.wait is None else waiter.wait.revise
         # A program's handler may pass on the `Wait` of one of ours, but has words of its own.
-        is_ours = waiter.row.spec.source is Source.BUILT_IN
+        is_ours = waiter.command.spec.source is Source.BUILT_IN
         if revise is None or self._front.gate.loading or not is_ours:
             return waiter.words()
         try:
@@ -232,7 +244,7 @@ class Waits:
         attempt.waiter = waiter
         attempt.promised = ()
         if waiter.wait is not None and waiter.wait.takes:
-            waiter.row.noop_score = 0  # there is something now
+            waiter.command.noop_score = 0  # there is something now
             attempt.promised = waiter.keys
             for key in waiter.keys:
                 self._front.promised[key] = self._front.promised.get(key, 0) + 1
@@ -244,7 +256,7 @@ class Waits:
                 self.loop.call_soon(fail, error, None, words)
 
         attempt.future.add_serving_callback(tried)
-        self._front.calls.resume(attempt, waiter.row)
+        self._front.calls.resume(attempt, waiter.command)
 
     def _tried(self, attempt: WaiterCall, value: object) -> None:
         waiter = attempt.waiter
@@ -286,7 +298,7 @@ class Waits:
     def _park_unconfirmed(self, waiter: Waiter) -> None:
         """Let a caller wait if this node's data have nothing for it, like earlier callers."""
         if self._front.gate.unavailable() is None:
-            answer = self._front.reader.sample_noop(waiter.row, waiter.words())
+            answer = self._front.reader.sample_noop(waiter.command, waiter.words())
             if isinstance(answer, Wait):
                 self.park(waiter, answer)
 
@@ -312,7 +324,7 @@ class Waits:
 
     def give_back(self, waiter: Waiter, value: object) -> None:
         """Put back the elements that were taken for a caller that has gone."""
-        words_of = waiter.row.spec.give_back
+        words_of = waiter.command.spec.give_back
         for words in () if words_of is None else words_of(waiter.cmd, decode_raw(value)):
             self._put_back(words, waiter.worker_offset)
 
@@ -336,8 +348,8 @@ class Waits:
         waiter.keys = wait.keys
         waiter.otherwise = wait.otherwise
         waiter.wait = wait
-        row = self._front.rows.find_at(waiter.worker_offset, unwrapped(waiter.cmd)[0])
-        waiter.is_built_in = row is not None and row.spec.is_built_in
+        command = self._front.dispatch_table.find_at(waiter.worker_offset, unwrapped(waiter.cmd)[0])
+        waiter.is_built_in = command is not None and command.spec.is_built_in
         if wait.words is not None:
             waiter.cmd = with_words(waiter.cmd, list(wait.words))
         queues = self._queues[waiter.database]
@@ -372,7 +384,7 @@ class Waits:
 
         That write may be in the log already. Its caller must not hear that there was no job.
         """
-        if waiter.is_trying and waiter.row.write:
+        if waiter.is_trying and waiter.command.write:
             waiter.last_answer = answer
         else:
             self.end(waiter, answer)
@@ -431,7 +443,7 @@ class Waits:
                 else:  # wake only as many as there are elements
                     chosen = list(islice(queue, max(0, _capacity(next(iter(queue)), key, data))))
                 for waiter in chosen:
-                    if group is not None and waiter.row.write:
+                    if group is not None and waiter.command.write:
                         self._try(waiter)  # ahead of whatever the pushing client sends next
                     else:
                         self.loop.call_soon(self._try, waiter)

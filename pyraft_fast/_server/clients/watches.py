@@ -87,9 +87,9 @@ class ClientWatches:
             condition = []
         watched = watched or self._new()
         writes = [
-            [row.offset, *words] if row.offset else words
-            for row, words in transaction.commands
-            if row.write
+            [command.offset, *words] if command.offset else words
+            for command, words in transaction.commands
+            if command.write
         ]
         databases = () if watched.databases == (0,) else watched.databases
         words = [EXEC, [*watched.watch, *condition], writes, *databases]
@@ -130,7 +130,7 @@ class ClientWatches:
         for watches in known:
             watches.end(watch)
         if slot is not None:
-            self._front.rows.router.check(slot)
+            self._front.dispatch_table.router.check(slot)
         if is_watched and not is_whole:
             return NIL_ARRAY
         store, applier = node.store, self._shard.applier
@@ -141,14 +141,14 @@ class ClientWatches:
                 self._run(write, place | number << INSIDE_BITS)
             return []
         left = enumerate(writes, 1)
-        for row, asked in transaction.commands:
-            if row.write:
+        for command, asked in transaction.commands:
+            if command.write:
                 number, write = next(left)
                 answer = self._run(write, place | number << INSIDE_BITS)
             else:
                 applier.position = place | PIGGYBACKED
-                answer = row.perform(node, asked)
-            transaction.encode(answer, row)
+                answer = command.perform(node, asked)
+            transaction.encode(answer, command)
         return []
 
     def _run(self, words: Words, position: int) -> object:

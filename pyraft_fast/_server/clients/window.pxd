@@ -15,7 +15,7 @@ cdef class Window:
     cdef long long _flight_bytes, _credit_bytes, _answered, _updated_ns
 
     @cython.locals(weight_bytes=cython.longlong)
-    cdef void add(self, BoundCommand row, long long nbytes) noexcept
+    cdef void add(self, BoundCommand command, long long nbytes) noexcept
     cdef bint is_full(self, long long answered, long long waiting) except -1
     @cython.locals(
         count=cython.longlong, left_bytes=cython.longlong, now_ns=cython.longlong,

@@ -33,9 +33,9 @@ class Window:
         self._answered = 0  # at the last update
         self._updated_ns = 0
 
-    def add(self, row: BoundCommand, nbytes: int) -> None:
+    def add(self, command: BoundCommand, nbytes: int) -> None:
         """Count a command that has added `nbytes` to the log."""
-        weight_bytes = PROGRAM_WEIGHT_BYTES if row.runs_program else PLAIN_WEIGHT_BYTES
+        weight_bytes = PROGRAM_WEIGHT_BYTES if command.runs_program else PLAIN_WEIGHT_BYTES
         self._flight_bytes += weight_bytes + nbytes
 
     def is_full(self, answered: int, waiting: int) -> bool:

@@ -212,8 +212,8 @@ class WorkerConnection(Origin):
         if self._transport is None:
             return
         self._replies.append(self._encode(call, value))
-        if not self.dirty:
-            self.wake(self._front.proposer.dirty)
+        if not self.needs_flush:
+            self.wake(self._front.proposer.senders_to_flush)
             self._front.flush_soon()
 
     def reply_from_any_thread(self, call: WorkerCall, value: object) -> None:

@@ -21,7 +21,7 @@ from pyraft_fast.future import Future
 class AvailabilityOwner(Protocol):
     """The service, which has the clients."""
 
-    def currency_changed(self) -> None: ...
+    def caught_up_changed(self) -> None: ...
     def resume(self) -> None: ...
 
 
@@ -130,5 +130,5 @@ class Availability:
     def _set_current(self, is_current: bool) -> None:
         if is_current != self.is_current:
             self.is_current = self._versions.is_current = is_current
-            self._loop.call_soon(self._versions.currency_changed)
-            self._owner.currency_changed()
+            self._loop.call_soon(self._versions.caught_up_changed)
+            self._owner.caught_up_changed()

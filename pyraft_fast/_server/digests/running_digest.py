@@ -91,12 +91,14 @@ class Track:
         self._store.databases.is_digesting = True
         self._removed = self._store.removed
 
-    def digested(self, row: BoundCommand) -> DigestedRow:
-        """The row to run in place of `row` inside this entry."""
-        digested = row.digested
+    def digested(self, command: BoundCommand) -> DigestedRow:
+        """The command to run in place of `command` inside this entry."""
+        digested = command.digested
         if digested is None:
-            store = self._store.databases.at(row.offset)
-            digested = row.digested = DigestedRow(row, store.tracker, store.data, store.deadlines)
+            store = self._store.databases.at(command.offset)
+            digested = command.digested = DigestedRow(
+                command, store.tracker, store.data, store.deadlines
+            )
         return digested
 
     def end(self, index: int) -> None:

@@ -53,7 +53,7 @@ class BoundCommand(Signature):
         Signature.__init__(self, name, least, most)
         self.function = function
         self.failures = failures
-        # `DispatchTable` shares it among rows of the same name.
+        # `DispatchTable` shares it among commands of the same name.
         self.stats = stats or CommandStats()
         self.offset = 0
         self.connection = self.at_once = False
@@ -66,12 +66,12 @@ class BoundCommand(Signature):
         self.estimate_reply: Callable[[Any, Any], int] | None = None
         self.estimate_least = 0
         self.digested: DigestedRow | None = None  # the wrapper for entries that are digested
-        self.whole = self  # for a blocking row, the underlying command
+        self.whole = self  # for a blocking command, the underlying command
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
         self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
         self.has_subcommands = False
         self.has_price = False
-        # For RAFT.ONCE, it finds the row of the wrapped command by its name.
+        # For RAFT.ONCE, it finds the wrapped command by its name.
         self.find_inner: Callable[[object], BoundCommand | None] | None = None
 
     def follow(self, spec: CommandSpec) -> None:
@@ -79,7 +79,7 @@ class BoundCommand(Signature):
         self.has_subcommands, self.has_price = bool(spec.subcommands), spec.price is not None
 
     def chosen_by(self, words: Words) -> BoundCommand:
-        """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""
+        """The command that runs these words: XREAD without BLOCK, for example, is a plain read."""
         return self if self.waits_if is None or self.waits_if(words) else self.whole
 
     def stats_for(self, words: Words) -> CommandStats:
@@ -93,10 +93,10 @@ class BoundCommand(Signature):
 
     def as_read(self, function: Callable[[Any, Any], Any]) -> BoundCommand:
         """A read that runs `function` under the name of this command."""
-        row = BoundCommand(self.name, function, 1, UNLIMITED, self.failures, self.stats)
-        row.read, row.offset, row.spec = True, self.offset, self.spec
-        row.has_subcommands, row.has_price = self.has_subcommands, self.has_price
-        return row
+        command = BoundCommand(self.name, function, 1, UNLIMITED, self.failures, self.stats)
+        command.read, command.offset, command.spec = True, self.offset, self.spec
+        command.has_subcommands, command.has_price = self.has_subcommands, self.has_price
+        return command
 
     def failing(self, error: RaftException) -> BoundCommand:
         """A read that answers with `error` in place of this command."""

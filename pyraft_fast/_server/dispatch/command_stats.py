@@ -129,13 +129,13 @@ class Stopwatch:
         """Call before running a series of handlers."""
         self.since = tick_ns()
 
-    def run(self, row: Any, subject: object, words: Words, origin: object) -> object:
+    def run(self, command: Any, subject: object, words: Words, origin: object) -> object:
         """Run and time a single handler."""
-        stats: CommandStats = row.stats
+        stats: CommandStats = command.stats
         self.start()
         began = monotonic_ns() if stats.rest == 0 or self.is_exact else 0
         stats.rest -= 1
-        value = row.perform(subject, words)
+        value = command.perform(subject, words)
         self.end(stats, began, tick_ns(), words, origin)
         return value
 

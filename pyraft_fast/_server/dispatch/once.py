@@ -18,37 +18,44 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 
 
-class KnownRows(Protocol):
+class CommandFinder(Protocol):
     """The part of `DispatchTable` that this module needs."""
 
     waits: Any
 
     def find_at(self, offset: int, name: object) -> BoundCommand | None:
-        """The row for a command that is called now."""
+        """Look up the command of a new call."""
 
 
-def wrap_once(rows: KnownRows, whole: BoundCommand, store: Store) -> BoundCommand:
-    """Wrap `whole`, the logged row of RAFT.ONCE, in the row that clients call."""
+def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) -> BoundCommand:
+    """Wrap `whole`, the logged command of RAFT.ONCE, in the command that clients call."""
     offset = whole.offset
 
     def unwrap(words: Words) -> tuple[BoundCommand | None, Words]:
-        row = rows.find_at(offset, inner_name(words))
-        if row is not None and row.name != ONCE and (row.whole.write or row.refusal is not None):
-            return row.whole, inner_command(words)
+        command = dispatch_table.find_at(offset, inner_name(words))
+        if (
+            command is not None
+            and command.name != ONCE
+            and (command.whole.write or command.refusal is not None)
+        ):
+            return command.whole, inner_command(words)
         name = str(inner_name(words)).lower()
-        if row is None and name not in SPECS:  # ours would be a connection command
+        if command is None and name not in SPECS:  # ours would be a connection command
             return None, inner_command(words)
         raise not_wrappable(name)
 
     def inside(words: Words) -> BoundCommand:
-        return rows.find_at(offset, inner_name(words)) or _like(whole, whole.function)
+        return dispatch_table.find_at(offset, inner_name(words)) or _like(whole, whole.function)
 
     def may_wait(words: Words) -> bool:
-        row = inside(words)
-        return row is not row.whole and row.chosen_by(inner_command(words)) is not row.whole
+        command = inside(words)
+        return (
+            command is not command.whole
+            and command.chosen_by(inner_command(words)) is not command.whole
+        )
 
     def begin(node: object, words: Words) -> object:
-        return rows.waits.begin(waiting, words, offset)
+        return dispatch_table.waits.begin(waiting, words, offset)
 
     def noop_reply(node: Context, words: Words) -> object:
         """Answer without the log if the wrapped command would only wait."""
@@ -69,21 +76,21 @@ def wrap_once(rows: KnownRows, whole: BoundCommand, store: Store) -> BoundComman
     whole.estimate_reply = estimate_reply
     whole.estimate_least = whole.least
     whole.unwrap = unwrap
-    whole.find_inner = partial(rows.find_at, offset)
+    whole.find_inner = partial(dispatch_table.find_at, offset)
     whole.prepare = add_hash
     whole.runs_program = True  # most of the writes that it carries do
     waiting = _like(whole, whole.function)
     waiting.write = True
     waiting.noop = noop_reply
-    row = _like(whole, begin)
-    row.whole = whole
-    row.waits_if = may_wait
-    return row
+    command = _like(whole, begin)
+    command.whole = whole
+    command.waits_if = may_wait
+    return command
 
 
-def _like(row: BoundCommand, function: Callable[..., object]) -> BoundCommand:
-    other = BoundCommand(row.name, function, row.least, row.most, row.failures)
-    other.offset = row.offset
-    other.stats = row.stats
-    other.spec = row.spec
+def _like(command: BoundCommand, function: Callable[..., object]) -> BoundCommand:
+    other = BoundCommand(command.name, function, command.least, command.most, command.failures)
+    other.offset = command.offset
+    other.stats = command.stats
+    other.spec = command.spec
     return other

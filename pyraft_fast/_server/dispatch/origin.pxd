@@ -14,7 +14,7 @@ cdef class Origin:
     cdef readonly Py_ssize_t noop_writes
     cdef readonly long long batch_serial
     cdef readonly Py_ssize_t piggybacks
-    cdef readonly bint dirty
+    cdef readonly bint needs_flush
     cdef public double counts_from
     cdef public object read_mode
     cdef public bytearray out
@@ -23,17 +23,17 @@ cdef class Origin:
     cdef _init_origin(self)
     cpdef expect(self, Py_ssize_t count)
     cdef wrote(self, long long serial, Py_ssize_t count)
-    cdef piggybacked(self, BoundCommand row)
+    cdef piggybacked(self, BoundCommand command)
     cdef count_piggybacks(self, Py_ssize_t count)
-    cpdef queue_read(self, group, BoundCommand row, words)
+    cpdef queue_read(self, group, BoundCommand command, words)
     cpdef bint may_read(self) except -1
-    cdef pop_read(self, BoundCommand row)
+    cdef pop_read(self, BoundCommand command)
     cdef take(self, value, source)
-    cpdef wake(self, list dirty)
+    cpdef wake(self, list senders_to_flush)
     cpdef deliver(self, value, source)
     cpdef proceed(self)
     cpdef settle(self)
 
 
 @cython.locals(origin=Origin, woken=list)
-cpdef settle_all(list dirty)
+cpdef settle_all(list senders_to_flush)

@@ -16,7 +16,7 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast.errors import RaftException
 
 EVER: Final = float("-inf")
-Reads: TypeAlias = "Queue[tuple[Any, BoundCommand, Any]]"  # (group, row, words)
+Reads: TypeAlias = "Queue[tuple[Any, BoundCommand, Any]]"  # (group, command, words)
 NO_READS: Final[Reads] = Queue()  # most calls and transactions never need a queue
 
 
@@ -34,7 +34,7 @@ class Origin:
         self.noop_writes = 0  # among `reads`
         self.batch_serial = -1  # of the batch that has its newest write
         self.piggybacks = 0  # its reads in that batch
-        self.dirty = False  # it is due to be settled
+        self.needs_flush = False  # it is due to be settled
         self.counts_from = EVER  # until this loop time it waited for its client, not the cluster
         self.read_mode: Any = None  # its read level
         self.out = bytearray()
@@ -51,33 +51,33 @@ class Origin:
             self.piggybacks = 0
         self.waiting += count
 
-    def piggybacked(self, row: BoundCommand) -> None:
+    def piggybacked(self, command: BoundCommand) -> None:
         """A read went into the same batch."""
-        self.piggybacks += row.read_count
+        self.piggybacks += command.read_count
         self.waiting += 1
 
     def count_piggybacks(self, count: int) -> None:
         """Its newest write is a transaction that includes `count` reads."""
         self.piggybacks += count
 
-    def queue_read(self, group: Any, row: BoundCommand, words: Words) -> None:
+    def queue_read(self, group: Any, command: BoundCommand, words: Words) -> None:
         """A read, or a write that is likely to change nothing, waits for the round of `group`."""
         if self.reads is NO_READS:
             self.reads = Queue()
-        self.reads.append((group, row, words))
-        self.queued_count += row.read_count
-        self.noop_writes += row.write
+        self.reads.append((group, command, words))
+        self.queued_count += command.read_count
+        self.noop_writes += command.write
         self.waiting += 1
 
     def may_read(self) -> bool:
         """Whether every command before the queued reads is answered."""
         return self.waiting == self.reads.size
 
-    def pop_read(self, row: BoundCommand) -> None:
+    def pop_read(self, command: BoundCommand) -> None:
         """The oldest queued read runs now, and `take` follows."""
         self.reads.popleft()
-        self.queued_count -= row.read_count
-        self.noop_writes -= row.write
+        self.queued_count -= command.read_count
+        self.noop_writes -= command.write
 
     def withdraw_reads(self) -> Reads:
         """Remove and return the queued reads, as if they had not been sent yet."""
@@ -87,7 +87,7 @@ class Origin:
         return reads
 
     def take(self, value: object, source: object) -> None:
-        """Answer the oldest unanswered command; `source` is the row that made the answer."""
+        """Answer the oldest unanswered command; `source` is the command that made the answer."""
         self.waiting -= 1
         self.deliver(value, source)
 
@@ -95,15 +95,15 @@ class Origin:
         """Answer the oldest unanswered command with an error that is not its handler's."""
         self.take(error, None)
 
-    def wake(self, dirty: list[Origin]) -> None:
+    def wake(self, senders_to_flush: list[Origin]) -> None:
         """Have `settle` called at the end of this turn."""
-        if not self.dirty:
-            self.dirty = True
-            dirty.append(self)
+        if not self.needs_flush:
+            self.needs_flush = True
+            senders_to_flush.append(self)
 
     def settle(self) -> None:
         """Pass the answers on, and go on with further commands."""
-        self.dirty = False
+        self.needs_flush = False
         self.proceed()
 
     # For subclasses
@@ -122,10 +122,10 @@ class Origin:
         return False
 
 
-def settle_all(dirty: list[Origin]) -> None:
+def settle_all(senders_to_flush: list[Origin]) -> None:
     """Settle the origins that were woken, and those that they wake in turn."""
-    while dirty:
-        woken = dirty[:]
-        dirty.clear()
+    while senders_to_flush:
+        woken = senders_to_flush[:]
+        senders_to_flush.clear()
         for origin in woken:
             origin.settle()

@@ -14,7 +14,7 @@ cdef class ReadGroup:
     cdef public object error
 
     @cython.locals(origin=Origin)
-    cpdef confirm(self, list dirty)
+    cpdef confirm(self, list senders_to_flush)
 
 
 @cython.locals(group=ReadGroup)

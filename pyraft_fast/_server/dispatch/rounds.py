@@ -27,12 +27,12 @@ class ReadGroup:
     confirmed: bool
     error: RaftException | None
 
-    def confirm(self, dirty: list[Origin]) -> None:
+    def confirm(self, senders_to_flush: list[Origin]) -> None:
         """Wake the origins, so that they run these reads."""
         self.confirmed = True
         for origin in self.origins:
             if origin.reads.size:
-                origin.wake(dirty)
+                origin.wake(senders_to_flush)
         self.origins.clear()
 
 

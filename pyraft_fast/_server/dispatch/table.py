@@ -1,6 +1,6 @@
-"""Binds specs to this node, and caches them as rows so that dispatch costs one dictionary lookup.
+"""Binds specs to this node, and caches the bound commands, so that dispatch takes one lookup.
 
-Rows are cached under the name as typed, which saves a `lower()` per command. The caches are cleared
+They are cached under the name as typed, which saves a `lower()` per command. The caches are cleared
 when a table changes, or when too many spellings appear.
 """
 
@@ -56,18 +56,18 @@ from pyraft_fast.errors import CommandError, RaftException, TryAgain
 
 SPELLINGS_MAX: Final = 4096
 
-RowT = TypeVar("RowT")
+CommandT = TypeVar("CommandT")
 NameT = TypeVar("NameT")
 
 
 class DispatchTable:
-    """Cached rows by worker offset and name.
+    """Cached commands by worker offset and name.
 
     `known` serves clients, and prefers connection commands. `logged` serves the log at offset 0,
     where a name must mean the same on every node (see `versions`).
 
-    Negative offsets select databases (`state.databases`). Built-in commands have a row for
-    each database. So do handlers with `@callers_database`; a program's other commands use offset 0.
+    Negative offsets select databases (`state.databases`). Built-in commands are bound once for
+    each database. So are handlers with `@callers_database`; a program's other commands use offset 0.
     """
 
     def __init__(self, host: Host, versions: Versions, about_connections: Commands) -> None:
@@ -79,13 +79,13 @@ class DispatchTable:
         self.wrap_read: Callable[[Handler], Handler] = lambda run: run  # for a test cluster
         self.failures: dict[str, int] = {}  # exceptions by handler
         self.stopwatch = Stopwatch()
-        self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its rows
+        self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its commands
         self.unknown = CommandStats()  # counts unknown commands
         self._connection = {
-            name: self._row(spec, spec.function) for name, spec in about_connections.items()
+            name: self._new_command(spec, spec.function) for name, spec in about_connections.items()
         }
-        for row in self._connection.values():
-            row.connection, row.at_once = True, row.spec.at_once
+        for command in self._connection.values():
+            command.connection, command.at_once = True, command.spec.at_once
         self.known: dict[str, BoundCommand] = {}
         self.logged: dict[str, BoundCommand] = {}
         # Wrappers of `logged` for entries that are digested.
@@ -117,12 +117,12 @@ class DispatchTable:
         """Look up a client's command, ignoring case. Returns None if it is unknown."""
         version = self.version
         low = name.lower()
-        row = self._connection.get(low)
-        if row is None or (row.spec.gives_way and self._is_replaced(low)):
-            row = self.find_at(offset, name)
-        if row is not None and row.refusal is None:
-            self._cache(self.known_at(offset), name, row, version)
-        return row
+        command = self._connection.get(low)
+        if command is None or (command.spec.gives_way and self._is_replaced(low)):
+            command = self.find_at(offset, name)
+        if command is not None and command.refusal is None:
+            self._cache(self.known_at(offset), name, command, version)
+        return command
 
     def reset_stats(self) -> None:
         for stats in (*self.command_stats.values(), self.unknown):
@@ -130,7 +130,7 @@ class DispatchTable:
 
     def hidden(self) -> list[str]:
         """List the program's handlers that are shadowed by connection commands."""
-        names = (name for name, row in self._connection.items() if not row.spec.gives_way)
+        names = (name for name, command in self._connection.items() if not command.spec.gives_way)
         return sorted(filter(self._is_replaced, names))
 
     def _values_of(self, name: str) -> object:
@@ -146,8 +146,8 @@ class DispatchTable:
         if not isinstance(name, str):
             return None
         known = self._known.get(offset)
-        row = known.get(name) if known is not None else None
-        return row or self._resolve(offset, name)
+        command = known.get(name) if known is not None else None
+        return command or self._resolve(offset, name)
 
     def _resolve(self, offset: int, name: str) -> BoundCommand | None:
         version, worker = self.version, max(0, offset)
@@ -176,9 +176,9 @@ class DispatchTable:
         is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
         if is_unstated and not spec.is_wrapper and NOWHERE < offset < 0:
             self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, -offset)
-        row = self._for_calls(spec, offset if spec.follows_select else worker)
-        self._cache(self._known.setdefault(offset, {}), name, row, version)
-        return row
+        command = self._for_calls(spec, offset if spec.follows_select else worker)
+        self._cache(self._known.setdefault(offset, {}), name, command, version)
+        return command
 
     def _group_refusal(self, spec: CommandSpec) -> RaftException | None:
         """Why the log of a group would not run a program's write."""
@@ -189,7 +189,7 @@ class DispatchTable:
         return self._versions.need(GROUPED_HANDLERS, spec.name)
 
     def _for_calls(self, spec: CommandSpec, offset: int) -> BoundCommand:
-        """The row for new calls. A write's function runs only if another handler calls it."""
+        """The command for new calls. A write's function runs only if another handler calls it."""
         run = spec.function
         if spec.logged:
             run = self._inside_of(offset, self._writing(spec, offset))
@@ -198,27 +198,27 @@ class DispatchTable:
             run = self._bind(spec, offset, run, writes=False)
         else:
             run = self._inside_of(offset, self._reading(spec, run, offset))
-        row = self._row(spec, _with_text(spec, run))
-        row.offset, row.route = offset, self.router.route_of(spec)
+        command = self._new_command(spec, _with_text(spec, run))
+        command.offset, command.route = offset, self.router.route_of(spec)
         if spec.is_long is not None:
-            row.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
+            command.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
         if spec.logged:
             if spec.idle is not None:
                 idle = partial(_on_copy, spec.idle) if spec.source is Source.HANDLER else spec.idle
                 idle = self._reading(spec, idle, offset)
-                row.noop = self._bind(spec, offset, _with_text(spec, idle), writes=False)
+                command.noop = self._bind(spec, offset, _with_text(spec, idle), writes=False)
             if spec.weigh is not None:
-                row.estimate_reply = self._inside_of(offset, spec.weigh)
-            row.noop_if, row.noop_least = spec.idle_if, spec.idle_least
-            row.estimate_least, row.prepare = spec.weigh_least, spec.prepare
+                command.estimate_reply = self._inside_of(offset, spec.weigh)
+            command.noop_if, command.noop_least = spec.idle_if, spec.idle_least
+            command.estimate_least, command.prepare = spec.weigh_least, spec.prepare
             if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
-                row.prepare = partial(self._need_level, spec.name, spec.level_for)
-                row.prepare_if = spec.level_for
+                command.prepare = partial(self._need_level, spec.name, spec.level_for)
+                command.prepare_if = spec.level_for
             if spec.grows is not False:
-                row.grows = partial(may_grow, spec, self._host)
+                command.grows = partial(may_grow, spec, self._host)
         if spec.is_blocking:
-            return self._waiting(row, spec.waits_if)
-        return wrap_once(self, row, self._host.store) if spec.function is do_once else row
+            return self._waiting(command, spec.waits_if)
+        return wrap_once(self, command, self._host.store) if spec.function is do_once else command
 
     def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
         error = self._versions.need(level_for(words), name)
@@ -256,15 +256,15 @@ class DispatchTable:
             run = self._bind(
                 spec, offset, self._host.store.changes.observed(spec, run), writes=True
             )
-        row = BoundCommand(shown, _with_text(spec, run), 1, UNLIMITED, self.failures)
-        row.spec, row.write, row.offset = spec, True, min(0, offset)
-        row.is_built_in = spec.source is Source.BUILT_IN
-        self._count(row, name.lower() if offset < 0 else shown)
+        command = BoundCommand(shown, _with_text(spec, run), 1, UNLIMITED, self.failures)
+        command.spec, command.write, command.offset = spec, True, min(0, offset)
+        command.is_built_in = spec.source is Source.BUILT_IN
+        self._count(command, name.lower() if offset < 0 else shown)
         if offset < 0 or (offset == SYSTEM_OFFSET and name in (WATCH, EXEC)):
-            self._cache(self._logged_inside, (offset, name), row, version)
+            self._cache(self._logged_inside, (offset, name), command, version)
         elif not offset:
-            self._cache(self.logged, name, row, version)
-        return row
+            self._cache(self.logged, name, command, version)
+        return command
 
     def _logged_spec(self, offset: int, name: str) -> CommandSpec | None:
         """The meaning of a name at this point of the log."""
@@ -318,33 +318,33 @@ class DispatchTable:
         self._logged_inside.clear()
         self.digested.clear()
 
-    def _row(self, spec: CommandSpec, function: Handler) -> BoundCommand:
-        row = BoundCommand(spec.name, function, 0, 0, self.failures)
-        row.follow(spec)
-        self._count(row, spec.name)
-        return row
+    def _new_command(self, spec: CommandSpec, function: Handler) -> BoundCommand:
+        command = BoundCommand(spec.name, function, 0, 0, self.failures)
+        command.follow(spec)
+        self._count(command, spec.name)
+        return command
 
     def _waiting(self, whole: BoundCommand, waits_if: Callable[[Any], bool] | None) -> BoundCommand:
-        """A row that runs `whole` until it finds something; its connection is blocked meanwhile."""
-        row = BoundCommand(
+        """A command that blocks its connection, and runs `whole` until that finds something."""
+        command = BoundCommand(
             whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures
         )
-        row.whole, row.stats, row.spec = whole, whole.stats, whole.spec
-        row.offset, row.waits_if = whole.offset, waits_if
-        return row
+        command.whole, command.stats, command.spec = whole, whole.stats, whole.spec
+        command.offset, command.waits_if = whole.offset, waits_if
+        return command
 
     def _wait(self, whole: BoundCommand, node: object, words: Words) -> object:
         return self.waits.begin(whole, words, whole.offset)
 
-    def _count(self, row: BoundCommand, name: str) -> None:
-        """Share one `CommandStats` among all rows of a handler."""
-        row.stats = self.command_stats.setdefault(name, row.stats)
+    def _count(self, command: BoundCommand, name: str) -> None:
+        """Share one `CommandStats` among all commands of a handler."""
+        command.stats = self.command_stats.setdefault(name, command.stats)
 
     def _refusing(self, name: str, error: RaftException) -> BoundCommand:
-        """A row that answers with `error`, at once and on this node alone."""
-        row = BoundCommand(name.lower(), partial(fail, error), 1, UNLIMITED, self.failures)
-        row.refusal = error
-        return row
+        """A command that answers with `error`, at once and on this node alone."""
+        command = BoundCommand(name.lower(), partial(fail, error), 1, UNLIMITED, self.failures)
+        command.refusal = error
+        return command
 
     def _reading(self, spec: CommandSpec, function: Handler, offset: int) -> Handler:
         """Wrap a program's read to catch changes to the data. Tests check the built-in ones."""
@@ -383,14 +383,16 @@ class DispatchTable:
         return OutcomeHandler(name, spec.source, run, outcome).call
 
     def cache_digested(self, name: str, digested: DigestedRow, version: int) -> None:
-        """Cache the digesting wrapper of a row that was looked up at `version`."""
+        """Cache the digesting wrapper of a command that was looked up at `version`."""
         self._cache(self.digested, name, digested, version)
 
-    def _cache(self, known: dict[NameT, RowT], name: NameT, row: RowT, version: int) -> None:
-        """Cache a row that was looked up at `version`, under its name as typed."""
+    def _cache(
+        self, known: dict[NameT, CommandT], name: NameT, command: CommandT, version: int
+    ) -> None:
+        """Cache a command that was looked up at `version`, under its name as typed."""
         if len(known) >= SPELLINGS_MAX:
             known.clear()
-        known[name] = row
+        known[name] = command
         if version != self.version:  # another thread has changed a table meanwhile
             self._changed()
 

@@ -568,23 +568,27 @@ class Engine:
         return future
 
     def _submit_inside(self, service: NodeService, call: Call) -> None:
-        row: Any = service.shard.rows.find_at(call.offset, call.words[0]) if call.words else None
-        verdict = service.front.gate.admit(HANDLER, None if row is None else row.whole, call.words)
+        command: Any = (
+            service.shard.dispatch_table.find_at(call.offset, call.words[0]) if call.words else None
+        )
+        verdict = service.front.gate.admit(
+            HANDLER, None if command is None else command.whole, call.words
+        )
         if verdict is not None:
             call.finish(verdict)
-        elif not row.whole.write:  # runs inside the calling handler
-            value = decode_raw(row.perform(self._host, call.words))
+        elif not command.whole.write:  # runs inside the calling handler
+            value = decode_raw(command.perform(self._host, call.words))
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
         elif self._host.store.tracker.copier is not None:
-            self._warn_of_refusal(MACHINES_INNER_WRITE, row.name)
+            self._warn_of_refusal(MACHINES_INNER_WRITE, command.name)
             call.finish(
-                CommandError(f"a machine's write cannot send {row.name!r}: {MACHINE_ADVICE}")
+                CommandError(f"a machine's write cannot send {command.name!r}: {MACHINE_ADVICE}")
             )
         elif not (service.front.reader.alone and self.in_loop()):
-            self._warn_of_refusal(INNER_WRITE, row.name)
+            self._warn_of_refusal(INNER_WRITE, command.name)
             call.finish(
                 CommandError(
-                    f"a handler cannot send {row.name!r} through the log of its own node; call "
+                    f"a handler cannot send {command.name!r} through the log of its own node; call "
                     "its function if that is deterministic, or do it from another thread"
                 )
             )
@@ -693,11 +697,15 @@ class Engine:
         pending = PendingRead(name)
 
         def begin(service: NodeService) -> None:
-            row = BoundCommand(
-                name, lambda node, words: function(), 1, UNLIMITED, service.shard.rows.failures
+            command = BoundCommand(
+                name,
+                lambda node, words: function(),
+                1,
+                UNLIMITED,
+                service.shard.dispatch_table.failures,
             )
-            row.read = True
-            waiting = service.waits.begin(row, [name], 0)
+            command.read = True
+            waiting = service.waits.begin(command, [name], 0)
             waiting.add_serving_callback(lambda done: pending.set(done.value))
             pending.parked(waiting.abandon)
             service.shard.settle()

@@ -52,7 +52,7 @@ class GroupReplica(Replica):
 
     def __init__(self, service: GroupHost) -> None:
         shard = self._shard = service.shard
-        super().__init__(service.host, service.settings, service.loop, shard.rows.router)
+        super().__init__(service.host, service.settings, service.loop, shard.dispatch_table.router)
         self.agent: Agent | None = None
         self._service, self._gate, self._link = service, shard.reader.gate, shard.link
         self._availability, self._state = shard.availability, shard.state
@@ -139,7 +139,7 @@ class GroupReplica(Replica):
         """Redirect the clients that wait or listen in slots which have left."""
         router, waits = self.router, self._service.waits
         for waiter in list(waits.waiters):
-            slot = router.slot_of_call(waiter.row, waiter.cmd)
+            slot = router.slot_of_call(waiter.command, waiter.cmd)
             if slot >= 0 and router.table[slot] >= ARRIVING:
                 waits.dismiss(waiter, router.topology.redirect(slot))
         subscriptions.end_sharded(self.host, lambda name: router.table[slot_of(name)] >= ARRIVING)
@@ -194,10 +194,13 @@ class GroupReplica(Replica):
         return self._service.propose(words)
 
     def write(self, words: Words, offset: int) -> Future:
-        call, row = Call(words, offset, Future(words)), self._shard.rows.find_at(offset, words[0])
-        if row is None or not row.write:
+        call, command = (
+            Call(words, offset, Future(words)),
+            self._shard.dispatch_table.find_at(offset, words[0]),
+        )
+        if command is None or not command.write:
             raise unknown_command(words)
-        self._service.front.calls.resume(call, row)
+        self._service.front.calls.resume(call, command)
         return call.future
 
     def catch_up(self) -> Future:

@@ -98,7 +98,9 @@ class NodeService:
         # A load balancer may take a client's id to another node, where it must mean nobody. So each
         # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
         last_id = system.new_rng().randrange(2**50, 2**52)
-        front = self.front = Front(loop, shard.rows, shard.reader, shard.turn.settle_soon, last_id)
+        front = self.front = Front(
+            loop, shard.dispatch_table, shard.reader, shard.turn.settle_soon, last_id
+        )
         self.direct = DirectReads(shard, front)
         self.readiness = Readiness(host, loop, settings, shard)
         self.timers = TimerDriver(
@@ -111,7 +113,7 @@ class NodeService:
         self.startup_access = StartupAccess(
             host, loop, settings.folder, system.disk, shard, self.readiness
         )
-        self.waits = shard.rows.waits = Waits(loop, front)
+        self.waits = shard.dispatch_table.waits = Waits(loop, front)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
         front.members = self._members
@@ -145,7 +147,7 @@ class NodeService:
         self._listener = listener
         self._others = others
         self.loop.set_exception_handler(self._unhandled)
-        for name in self.shard.rows.hidden():
+        for name in self.shard.dispatch_table.hidden():
             self.host.log_warn(
                 f"handler {name!r} is never called by clients: {name} is a connection command; "
                 "give it another name"
@@ -184,7 +186,7 @@ class NodeService:
 
     # Called by the shard
 
-    def currency_changed(self) -> None:
+    def caught_up_changed(self) -> None:
         """The shard has caught up with the log, or has fallen behind."""
         if self.availability.is_current:
             self.startup_access.open()
@@ -337,11 +339,11 @@ class NodeService:
     def propose(self, words: Words) -> Future:
         """Propose a system command."""
         call = Call(words, SYSTEM_OFFSET, Future(words))
-        row = BoundCommand(words[0], fail, 1, UNLIMITED, {})
-        row.write = True
-        row.offset = SYSTEM_OFFSET
-        row.refusal = self.front.gate.unavailable()
-        self.front.calls.resume(call, row)
+        command = BoundCommand(words[0], fail, 1, UNLIMITED, {})
+        command.write = True
+        command.offset = SYSTEM_OFFSET
+        command.refusal = self.front.gate.unavailable()
+        self.front.calls.resume(call, command)
         return call.future
 
     def _share(self, values: dict[str, str]) -> Future | None:

@@ -80,7 +80,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         snapshot_failures=writer.failures,
         services={service.name: _facts_of(service) for service in settings.services},
         program_commands=[spec.name for spec in specs],
-        commands_with_secrets=_with_secrets(specs, shard.rows.executor.secrets),
+        commands_with_secrets=_with_secrets(specs, shard.dispatch_table.executor.secrets),
         members_down=[member["nid"] for member in found["members"] if is_down(member)],
         is_settling=shard.versions.is_settling() or bool(shard.versions.foreign),
         recent=list(shard.events.recent),

@@ -14,7 +14,7 @@ cdef class ReadQueue:
     cdef public list behind
     cdef public bint serving
     cdef readonly object _loop, _time, _arm
-    cdef list _dirty, _held
+    cdef list _senders_to_flush, _held
     cdef readonly dict _at_once, _asked
     cdef readonly long long _contexts
     cdef bint _turn_scheduled

@@ -72,7 +72,7 @@ class ReadQueue:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        dirty: list[Origin],
+        senders_to_flush: list[Origin],
         default: str,
         arm: Callable[[], None],
         system: System = OS,
@@ -80,7 +80,7 @@ class ReadQueue:
         self._loop = loop
         self._time = loop.time
         self.sink: ReadSink  # it needs the applier, which is built from this queue
-        self._dirty = dirty
+        self._senders_to_flush = senders_to_flush
         self._arm = arm  # schedules `sweep`
         self._contexts = 0
         self.lock = threading.RLock()
@@ -248,7 +248,7 @@ class ReadQueue:
         self.fresh_ns = max(self.fresh_ns, group.asked_ns)
         counted = self.leased if group.level is LEASE else self.strict
         counted.at_once.count += group.count
-        group.confirm(self._dirty)
+        group.confirm(self._senders_to_flush)
 
     def restart_timeouts(self) -> None:
         """This node is at work on what comes before the waiting reads."""
@@ -282,7 +282,7 @@ class ReadQueue:
     def _refuse(self, group: ReadGroup, error: RaftException) -> None:
         """Fail a group's reads, each in its turn."""
         group.error = error
-        group.confirm(self._dirty)
+        group.confirm(self._senders_to_flush)
 
     def refuse_all(self, error: RaftException) -> None:
         """Fail all waiting reads."""

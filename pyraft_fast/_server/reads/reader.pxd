@@ -29,20 +29,20 @@ cdef class Reader:
     cdef public list postponed
     cdef public bint reading
 
-    cpdef read(self, Origin origin, BoundCommand row, words)
+    cpdef read(self, Origin origin, BoundCommand command, words)
     @cython.locals(level=ReadMode)
-    cdef ReadGroup join(self, Origin origin, BoundCommand row, words, ReadGroup group)
+    cdef ReadGroup join(self, Origin origin, BoundCommand command, words, ReadGroup group)
     cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
     @cython.locals(
-        group=ReadGroup, row=BoundCommand, warm=Py_ssize_t, stopwatch=Stopwatch, stats=CommandStats,
+        group=ReadGroup, command=BoundCommand, warm=Py_ssize_t, stopwatch=Stopwatch, stats=CommandStats,
         is_timed=cython.bint, began=cython.longlong, now=cython.longlong, reads=Queue
     )
     cpdef run_reads(self, Origin origin)
-    cdef Py_ssize_t _prefetch(self, BoundCommand row, Queue reads) except -1
-    cdef bint is_noop(self, Origin origin, BoundCommand row, words) except -1
+    cdef Py_ssize_t _prefetch(self, BoundCommand command, Queue reads) except -1
+    cdef bint is_noop(self, Origin origin, BoundCommand command, words) except -1
     @cython.locals(rounds=Rounds, own=ReadGroup)
-    cdef ReadGroup join_noop(self, Origin origin, BoundCommand row, words, ReadGroup group)
-    cpdef bint write_noop(self, Origin origin, BoundCommand row, words) except -1
-    cdef bint _answer_noop(self, Origin origin, ReadGroup group, BoundCommand row, words) except -1
-    cpdef sample_noop(self, BoundCommand row, words)
-    cdef _try_noop(self, BoundCommand row, words)
+    cdef ReadGroup join_noop(self, Origin origin, BoundCommand command, words, ReadGroup group)
+    cpdef bint write_noop(self, Origin origin, BoundCommand command, words) except -1
+    cdef bint _answer_noop(self, Origin origin, ReadGroup group, BoundCommand command, words) except -1
+    cpdef sample_noop(self, BoundCommand command, words)
+    cdef _try_noop(self, BoundCommand command, words)

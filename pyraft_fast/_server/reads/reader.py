@@ -1,11 +1,11 @@
 """Runs reads, and writes that change nothing, in order with the other commands of their origin.
 
 A no-op, a write that would change nothing, can skip the log. It waits for a linearizable round
-like a read, and then the row's `noop` function computes its answer. If that returns NotImplemented,
-the write goes through the log after all, along with the commands behind it.
+like a read, and then the command's `noop` function computes its answer. If that returns
+NotImplemented, the write goes through the log after all, along with the commands behind it.
 
-A wrong guess costs an extra round, so each row keeps a score. We sample its writes until many in a
-row were no-ops, and then treat all of them as no-ops. Each wrong guess cancels several right ones.
+A wrong guess costs an extra round, so each command keeps a score. We sample its writes until many
+in a row were no-ops, and then treat all as no-ops. Each wrong guess cancels several right ones.
 """
 
 from __future__ import annotations
@@ -67,13 +67,13 @@ class Reader:
         self.alone = False  # an admin command is running, and may send commands of its own
         self._patient_until = 0.0
 
-    def run_alone(self, origin: Origin, row: BoundCommand, words: Words) -> object:
+    def run_alone(self, origin: Origin, command: BoundCommand, words: Words) -> object:
         """Run an admin command now, at the newest time that this node knows."""
         self.alone = True
         try:
             with self.host.data_lock:
                 self.host.store.begin_read(self.read_queue.clock_ms)
-                return self.stopwatch.run(row, self.host, words, origin)
+                return self.stopwatch.run(command, self.host, words, origin)
         finally:
             self.alone = False
 
@@ -107,19 +107,19 @@ class Reader:
         refused = read_group("", True)  # later reads share their own groups
         refused.error = error
         for origin in postponed:
-            for _, row, words in () if error is None else origin.withdraw_reads():
-                origin.queue_read(refused, row, words)
-            origin.wake(self.proposer.dirty)
+            for _, command, words in () if error is None else origin.withdraw_reads():
+                origin.queue_read(refused, command, words)
+            origin.wake(self.proposer.senders_to_flush)
 
-    def read(self, origin: Origin, row: BoundCommand, words: Words) -> None:
+    def read(self, origin: Origin, command: BoundCommand, words: Words) -> None:
         """Add a read to the open batch or to this turn's group, or run it at once."""
         if self.proposer.may_piggyback(origin):
-            self.proposer.piggyback(origin, row, words)
+            self.proposer.piggyback(origin, command, words)
         else:
-            self.run_joined(origin, self.join(origin, row, words, None))
+            self.run_joined(origin, self.join(origin, command, words, None))
 
     def join(
-        self, origin: Origin, row: BoundCommand, words: Words, group: ReadGroup | None
+        self, origin: Origin, command: BoundCommand, words: Words, group: ReadGroup | None
     ) -> ReadGroup:
         """Queue a read. `group` is the previous read's group, if it can be shared."""
         if group is None:
@@ -127,7 +127,7 @@ class Reader:
             group = level.join(origin)
         else:
             group.count += 1
-        origin.queue_read(group, row, words)
+        origin.queue_read(group, command, words)
         return group
 
     def run_joined(self, origin: Origin, group: ReadGroup | None) -> ReadGroup | None:
@@ -152,31 +152,31 @@ class Reader:
         try:
             self._begin_read(self.read_queue.clock_ms)
             while reads.size:
-                group, row, words = reads.at(0)
+                group, command, words = reads.at(0)
                 if not group.confirmed:
                     break
                 if group.error is None and self.gate.loading:
                     self.postponed.append(origin)
                     break
                 if warm == 0:
-                    warm = self._prefetch(row, reads)
+                    warm = self._prefetch(command, reads)
                 warm -= 1
-                if not row.write:
-                    origin.pop_read(row)
+                if not command.write:
+                    origin.pop_read(command)
                     if group.error is None:
-                        stats = row.stats
+                        stats = command.stats
                         is_timed = stats.rest == 0 or stopwatch.is_exact
                         began = monotonic_ns() if is_timed else 0
                         stats.rest -= 1
-                        value = row.perform(host, words)
+                        value = command.perform(host, words)
                         now = tick_ns()
                         if began or now != stopwatch.since:
                             stopwatch.end(stats, began, now, words, origin)
                     else:
                         value = group.error
-                        row.stats.fail(value)
-                    origin.take(value, row)
-                elif not self._answer_noop(origin, group, row, words):
+                        command.stats.fail(value)
+                    origin.take(value, command)
+                elif not self._answer_noop(origin, group, command, words):
                     reads = origin.reads
                     warm = 0
                     if not origin.may_read():
@@ -187,100 +187,102 @@ class Reader:
             self._unlock_data()
             self.reading = False
 
-    def _prefetch(self, row: BoundCommand, reads: Queue[Any]) -> int:
+    def _prefetch(self, command: BoundCommand, reads: Queue[Any]) -> int:
         """Bring the keys of the next reads into the processor's cache. Returns how many."""
         if reads.size == 1:
             return 1
-        table = self._first_keys.get(row.name)
+        table = self._first_keys.get(command.name)
         if table is not None:
             return warm_reads(table, reads)
         return warm_reads(self._data, reads, self._deadlines)
 
     # Writes that change nothing
 
-    def is_noop(self, origin: Origin, row: BoundCommand, words: Words) -> bool:
+    def is_noop(self, origin: Origin, command: BoundCommand, words: Words) -> bool:
         """Guess whether a write is a no-op. One that follows a write in the open batch never is."""
-        if len(words) < row.noop_least or origin.batch_serial == self.proposer.serial:
+        if len(words) < command.noop_least or origin.batch_serial == self.proposer.serial:
             return False
-        if row.noop is None or (row.noop_if is not None and not row.noop_if(words)):
+        if command.noop is None or (command.noop_if is not None and not command.noop_if(words)):
             return False  # SET ... EX neither waits for a round nor lowers the score of SET ... NX
-        if row.noop_score >= NOOP_SCORE_MIN:
+        if command.noop_score >= NOOP_SCORE_MIN:
             return True
-        if row.noop_rest > 0:
-            row.noop_rest -= 1
+        if command.noop_rest > 0:
+            command.noop_rest -= 1
         else:
-            self.sample_noop(row, words)
+            self.sample_noop(command, words)
         return False
 
     def join_noop(
-        self, origin: Origin, row: BoundCommand, words: Words, group: ReadGroup | None
+        self, origin: Origin, command: BoundCommand, words: Words, group: ReadGroup | None
     ) -> ReadGroup | None:
         """Queue a no-op for a linearizable round. Returns the group for the next read."""
         rounds: Rounds = self.read_queue.linearizable
         own = rounds.join(origin)
-        origin.queue_read(own, row, words)
+        origin.queue_read(own, command, words)
         return own if origin.read_mode is self.read_queue.strict else group
 
-    def write_noop(self, origin: Origin, row: BoundCommand, words: Words) -> bool:
+    def write_noop(self, origin: Origin, command: BoundCommand, words: Words) -> bool:
         """Try to queue an in-process write as a no-op. Returns False if it must go into a batch.
 
         A handler's words must be ASCII, because the log may refuse others. The write is not
         sampled, since a handler may be running.
         """
-        if row.noop is None or row.noop_score < NOOP_SCORE_MIN:
+        if command.noop is None or command.noop_score < NOOP_SCORE_MIN:
             return False
-        if len(words) < row.noop_least or (row.noop_if is not None and not row.noop_if(words)):
+        if len(words) < command.noop_least or (
+            command.noop_if is not None and not command.noop_if(words)
+        ):
             return False
         if origin.batch_serial == self.proposer.serial:
             return False
-        for word in () if row.spec.machine else words:
+        for word in () if command.spec.machine else words:
             if type(word) is not str or not word.isascii():
                 return False
-        self.join_noop(origin, row, words, None)
+        self.join_noop(origin, command, words, None)
         return True
 
     def _answer_noop(
-        self, origin: Origin, group: ReadGroup, row: BoundCommand, words: Words
+        self, origin: Origin, group: ReadGroup, command: BoundCommand, words: Words
     ) -> bool:
         """Answer a no-op after its round. Returns False if it needs the log after all."""
         value: object = group.error
         if value is None:
-            value = self._try_noop(row, words)
+            value = self._try_noop(command, words)
             if value is NotImplemented:
                 if self.gate.closed is None:
                     self.proposer.propose_queued(origin)
                     return False
                 value = self.gate.closed
             elif value is RUN_HERE:
-                value = row.perform(self.host, words)
-        origin.pop_read(row)
-        origin.take(value, row)
+                value = command.perform(self.host, words)
+        origin.pop_read(command)
+        origin.take(value, command)
         return True
 
-    def sample_noop(self, row: BoundCommand, words: Words) -> object:
+    def sample_noop(self, command: BoundCommand, words: Words) -> object:
         """Like `_try_noop`, on data that no round has confirmed."""
         self.reading = True
         try:
             with self.host.data_lock:
                 self.host.store.begin_read(self.read_queue.clock_ms)
-                return self._try_noop(row, words)
+                return self._try_noop(command, words)
         finally:
             self.reading = False
 
-    def _try_noop(self, row: BoundCommand, words: Words) -> Any:
+    def _try_noop(self, command: BoundCommand, words: Words) -> Any:
         """Return a no-op's answer, or NotImplemented. Updates the score."""
         value: Any = NotImplemented
         try:
-            if row.noop is not None:
-                value = row.noop(self.host, words)
+            if command.noop is not None:
+                value = command.noop(self.host, words)
         except RaftException:
             pass
         except BaseException as error:
-            row.failure(error)
+            command.failure(error)
         if value is NotImplemented:
-            row.noop_score = max(row.noop_score - NOOP_FINE, 0)
-            row.noop_rest = NOOP_REST_VAIN
+            command.noop_score = max(command.noop_score - NOOP_FINE, 0)
+            command.noop_rest = NOOP_REST_VAIN
         else:
-            row.noop_score = min(row.noop_score + 1, NOOP_SCORE_MAX)
-            row.noop_rest = NOOP_REST
+            command.noop_score = min(command.noop_score + 1, NOOP_SCORE_MAX)
+            command.noop_rest = NOOP_REST
         return value

@@ -103,8 +103,8 @@ class Mirror:
 
     def run(self, name: str, function: Callable[[], object]) -> object:
         """Run a function as a read. The result may be an error, or a `Wait`."""
-        row = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, self._failures)
-        return handed_out(row.perform(None, [name]))
+        command = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, self._failures)
+        return handed_out(command.perform(None, [name]))
 
     async def wait(self, wait: Wait) -> None:
         """Return when something that a read has looked at has changed, or the copy is void."""

@@ -38,7 +38,7 @@ class Readiness:
         self._state, self._link, self._roles = shard.state, shard.link, shard.roles
         self._availability, self._guard, self._stall = shard.availability, shard.guard, shard.stall
         self._proposer, self._applier = shard.proposer, shard.applier
-        self._versions, self._router = shard.versions, shard.rows.router
+        self._versions, self._router = shard.versions, shard.dispatch_table.router
         self._settings, self._memory = settings, shard.memory
         self._is_disk_full = self._lacks_room = False
         self._receiving = ""  # how far a snapshot from another node has come

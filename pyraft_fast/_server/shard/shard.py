@@ -97,7 +97,7 @@ class Shard:
         host.command_gate.reset(loop.time)
         store.changes.choose_events(settings.notify_events)
         arm = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
-        self.dirty: list[Origin] = []  # they have answers
+        self.senders_to_flush: list[Origin] = []
         state = self.state = ShardState(host)
         link = self.link = Link(loop, spawn, state, arm)
         self.versions: Versions = ReplayingVersions(
@@ -108,8 +108,8 @@ class Shard:
         self.stall = ApplyStall(
             loop, state, versions, self._go_on, lambda error: self._repair.reload.poll(error)
         )
-        self.rows = DispatchTable(host, versions, about_connections)
-        self.proposer = Proposer(loop, self.dirty, owner.resume, arm)
+        self.dispatch_table = DispatchTable(host, versions, about_connections)
+        self.proposer = Proposer(loop, self.senders_to_flush, owner.resume, arm)
         self.guard = Guard(
             host,
             loop,
@@ -123,17 +123,17 @@ class Shard:
             lambda: self._repair.differs(),
         )
         self.outcomes = OutcomeLog(host, loop, settings, versions, self.stall, system.disk)
-        self.read_queue = ReadQueue(loop, self.dirty, settings.reads, arm, system)
-        stopwatch, holder = self.rows.stopwatch, self.guard.holder
+        self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, arm, system)
+        stopwatch, holder = self.dispatch_table.stopwatch, self.guard.holder
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system, owner, self.proposer)
         self.applier = Applier(
             host,
-            self.rows,
+            self.dispatch_table,
             self.proposer,
             self.read_queue,
-            self.dirty,
+            self.senders_to_flush,
             self._membership,
             self.guard.track,
             versions.foreign,
@@ -144,7 +144,7 @@ class Shard:
             loop,
             settings,
             store,
-            self.rows,
+            self.dispatch_table,
             self.applier,
             link,
             state,
@@ -188,7 +188,7 @@ class Shard:
             loop,
             self.applier,
             self.reader,
-            self.rows.failures,
+            self.dispatch_table.failures,
             state,
             self.availability,
             self.clocks,
@@ -279,8 +279,8 @@ class Shard:
     def reset_stats(self) -> None:
         """Zero the counters."""
         self.read_queue.reset_stats()
-        self.rows.reset_stats()
-        self.rows.failures.clear()
+        self.dispatch_table.reset_stats()
+        self.dispatch_table.failures.clear()
         self.stage.times.clear()
         self.proposer.refused.reset()
         self.proposer.flow.commits.reset()
@@ -444,7 +444,7 @@ class Shard:
         self.state.is_loading = False
         self.stall.end()
         self.guard.forget()
-        self.rows.waits.all_touched()
+        self.dispatch_table.waits.all_touched()
         self._replaced()
         shared_settings.adopt(self._host)
         self.events.note(f"loaded the snapshot of entry {self.applier.index}")

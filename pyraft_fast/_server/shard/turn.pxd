@@ -12,7 +12,7 @@ cdef long long HORIZON_UNIT, SOLE_VOTER
 
 
 cdef class Turn:
-    cdef list _dirty
+    cdef list _senders_to_flush
     cdef readonly object drain_soon, settle_soon
     cdef ShardState _state
     cdef public bint is_role_pending, has_waiters
@@ -20,7 +20,7 @@ cdef class Turn:
     cdef Queue _taken
     cdef Stage _stage
     cdef object _monotonic, _store, _lock, _guard, _track, _stall, _deadline
-    cdef object _expiry, _saving, _changes, _channels, _outcomes, _rows
+    cdef object _expiry, _saving, _changes, _channels, _outcomes, _dispatch_table
     cdef object _roles, _availability, _loader, _apply_failed
 
     cdef bint _may_apply(self) except -1

@@ -43,8 +43,8 @@ class TurnParts(Protocol):
     """The parts of a shard that a turn drives."""
 
     state: ShardState
-    dirty: list[Origin]
-    rows: DispatchTable
+    senders_to_flush: list[Origin]
+    dispatch_table: DispatchTable
     guard: Guard
     stall: ApplyStall
     outcomes: OutcomeLog
@@ -74,7 +74,7 @@ class Turn:
         self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
         self._taken: Queue[Any] = Queue()
         self._state = shard.state
-        self._dirty = shard.dirty
+        self._senders_to_flush = shard.senders_to_flush
         self._applier = shard.applier
         self._store = store
         self._lock = shard.read_queue.lock
@@ -91,7 +91,7 @@ class Turn:
         self._changes = store.changes
         self._channels = store.channels
         self._outcomes = shard.outcomes
-        self._rows = shard.rows
+        self._dispatch_table = shard.dispatch_table
 
     def forget(self) -> None:
         """Drop the records that were taken, because their ring is about to be closed."""
@@ -222,8 +222,8 @@ class Turn:
         stall = self._stall
         taken = self._take(consensus)
         while taken.size and not self._state.is_loading:
-            if self._rows.waits.waiters:
-                self._apply_watched(taken.at(0), self._rows.waits)
+            if self._dispatch_table.waits.waiters:
+                self._apply_watched(taken.at(0), self._dispatch_table.waits)
             else:
                 self._apply(taken.at(0))
             taken.popleft()
@@ -277,9 +277,9 @@ class Turn:
 
     def settle(self) -> None:
         """Send the answers, and let connections resume their held commands."""
-        settle_all(self._dirty)
+        settle_all(self._senders_to_flush)
         is_heard = self._channels.clients or self._changes.tracking.clients
-        has_waiters = bool(is_heard or self._changes.has_feed or self._rows.waits.waiters)
+        has_waiters = bool(is_heard or self._changes.has_feed or self._dispatch_table.waits.waiters)
         if has_waiters != self.has_waiters and self._state.consensus is not None:
             self.has_waiters = has_waiters
             self._state.consensus.set_has_waiters(has_waiters)

@@ -52,7 +52,7 @@ VIEWS: Final[dict[str, Callable[[TopologyView], Any]]] = {
     before_joining=True,
 )
 def link(connection: Any, words: Words) -> object:
-    handler = connection.front.rows.router.commands.get(LINK)
+    handler = connection.front.dispatch_table.router.commands.get(LINK)
     if handler is None:
         raise TryAgain("this node was not started with --group or --groups")
     return handler(connection.caller, words)

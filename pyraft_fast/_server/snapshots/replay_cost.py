@@ -17,8 +17,8 @@ UPDATE_SECONDS: Final = 0.5
 class ReplayCost:
     """Adds up the time that logged commands have taken. Loop thread only."""
 
-    def __init__(self, rows: DispatchTable, system: System) -> None:
-        self._rows = rows
+    def __init__(self, dispatch_table: DispatchTable, system: System) -> None:
+        self._dispatch_table = dispatch_table
         self._system = system
         self._seen_ns: dict[str, int] = {}  # by command
         self._seconds = 0.0
@@ -33,7 +33,7 @@ class ReplayCost:
     def update(self) -> float:
         """Bring the sum up to date, and return it."""
         self._update_at = self._system.monotonic() + UPDATE_SECONDS
-        for name, stats in self._rows.command_stats.copy().items():
+        for name, stats in self._dispatch_table.command_stats.copy().items():
             total_ns = stats.times.sum_ns
             added_ns = total_ns - self._seen_ns.get(name, 0)
             if added_ns < 0:  # CONFIG RESETSTAT
@@ -48,7 +48,7 @@ class ReplayCost:
         self._seconds = max(0.0, self._seconds - seconds)
 
     def _is_logged(self, name: str) -> bool:
-        row = self._rows.known.get(name) or self._rows.find(name)
-        if row is None or row.spec is None:  # the log has commands that clients cannot send
+        command = self._dispatch_table.known.get(name) or self._dispatch_table.find(name)
+        if command is None or command.spec is None:  # the log has commands that clients cannot send
             return True
-        return name == "exec" or bool(row.spec.logged)
+        return name == "exec" or bool(command.spec.logged)

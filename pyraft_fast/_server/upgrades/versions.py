@@ -427,7 +427,7 @@ class Versions:
         self._look_again()
         self._follow_up()
 
-    def currency_changed(self) -> None:
+    def caught_up_changed(self) -> None:
         """React to `is_current`. A probe must not pass before a misfit with the data is known."""
         if self.is_current:
             self._look_again()

@@ -8,12 +8,12 @@ from pyraft_fast._server.writes.calls cimport CallTally
 @cython.final
 cdef class PiggybackedRead:
     cdef readonly Origin origin
-    cdef readonly BoundCommand row
+    cdef readonly BoundCommand command
     cdef readonly object words
 
 
 @cython.locals(read=PiggybackedRead)
-cpdef PiggybackedRead piggybacked_read(Origin origin, BoundCommand row, words)
+cpdef PiggybackedRead piggybacked_read(Origin origin, BoundCommand command, words)
 
 
 cdef class OpenBatch(CallTally):

@@ -23,14 +23,14 @@ class PiggybackedRead:
     """A read that is executed between the commands of a batch."""
 
     origin: Origin
-    row: BoundCommand
+    command: BoundCommand
     words: Words
 
 
-def piggybacked_read(origin: Origin, row: BoundCommand, words: Words) -> PiggybackedRead:
+def piggybacked_read(origin: Origin, command: BoundCommand, words: Words) -> PiggybackedRead:
     """A read whose answer goes to `origin`."""
     read = PiggybackedRead.__new__(PiggybackedRead)
-    read.origin, read.row, read.words = origin, row, words
+    read.origin, read.command, read.words = origin, command, words
     return read
 
 

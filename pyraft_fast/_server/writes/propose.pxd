@@ -17,7 +17,7 @@ cdef Py_ssize_t BATCH_CALLS_MAX
 cdef class Proposer:
     cdef public object _loop, _time
     cdef public object _sink
-    cdef public list dirty
+    cdef public list senders_to_flush
     cdef readonly FlowControl flow
     cdef public object _arm
     cdef public unsigned long long start
@@ -54,10 +54,10 @@ cdef class Proposer:
     cdef _close_full(self, OpenBatch batch)
     cpdef Py_ssize_t piggybacks_left(self, Origin origin) except? -1
     cpdef bint may_piggyback(self, Origin origin) except -1
-    cpdef piggyback(self, Origin origin, row, words)
-    @cython.locals(row=BoundCommand)
+    cpdef piggyback(self, Origin origin, command, words)
+    @cython.locals(command=BoundCommand)
     cpdef write_together(self, Origin origin, Origin sender, list commands)
-    @cython.locals(row=BoundCommand, count=Py_ssize_t, nbytes=Py_ssize_t)
+    @cython.locals(command=BoundCommand, count=Py_ssize_t, nbytes=Py_ssize_t)
     cdef _add_writes(self, list commands)
     cdef _first(self, OpenBatch batch)
     cdef _schedule(self)

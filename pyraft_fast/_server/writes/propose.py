@@ -73,14 +73,14 @@ class Proposer:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        dirty: list[Origin],
+        senders_to_flush: list[Origin],
         resume: Callable[[], None],
         arm: Callable[[], None],
     ) -> None:
         self._loop = loop
         self._time = loop.time
         self._arm = arm  # schedules `sweep`
-        self.dirty = dirty
+        self.senders_to_flush = senders_to_flush
         self.flow = FlowControl(loop.time, resume)
         self.refused = CommandStats()  # writes that failed without reaching their handler
         self.added_bytes = 0  # the size of all writes so far
@@ -186,9 +186,9 @@ class Proposer:
             self._first(batch)
         origin.wrote(self.serial, writes)
         if origin.reads.size:
-            for group, row, words in origin.withdraw_reads():
+            for group, command, words in origin.withdraw_reads():
                 self._counts_from(batch, origin, group)
-                self.piggyback(origin, row, words)
+                self.piggyback(origin, command, words)
 
     def _close_full(self, batch: OpenBatch) -> None:
         most = bounds.batch_commands_max
@@ -209,10 +209,10 @@ class Proposer:
         """Whether the next read of an origin goes along with its write in the open batch."""
         return origin.batch_serial == self.serial and origin.piggybacks < bounds.batch_reads_max
 
-    def piggyback(self, origin: Origin, row: BoundCommand, words: Words) -> None:
+    def piggyback(self, origin: Origin, command: BoundCommand, words: Words) -> None:
         """Let a read piggyback on the open batch, behind the write of its origin there."""
-        self.open.ops.append(piggybacked_read(origin, row, words))
-        origin.piggybacked(row)
+        self.open.ops.append(piggybacked_read(origin, command, words))
+        origin.piggybacked(command)
 
     def write_together(
         self, origin: Origin, sender: Origin, commands: list[tuple[BoundCommand, list[str]]]
@@ -233,13 +233,13 @@ class Proposer:
             self._add_writes(commands)
         batch = self.open
         self._enter(sender, batch, 1)
-        for row, words in commands:
-            if row.write:
+        for command, words in commands:
+            if command.write:
                 batch.ops.append(origin)
                 if self._codes:
-                    self._note_calls(batch, row.offset, words)
+                    self._note_calls(batch, command.offset, words)
             else:
-                batch.ops.append(piggybacked_read(origin, row, words))
+                batch.ops.append(piggybacked_read(origin, command, words))
                 sender.count_piggybacks(1)
         origin.expect(len(commands))
         self._close_full(batch)
@@ -250,9 +250,9 @@ class Proposer:
         count = len(batch.commands)
         nbytes = batch.nbytes
         try:
-            for row, words in commands:
-                if row.write:
-                    nbytes = add_command(batch.commands, words, row.offset)
+            for command, words in commands:
+                if command.write:
+                    nbytes = add_command(batch.commands, words, command.offset)
         except BaseException:
             batch.commands.truncate(count, batch.nbytes)
             raise
@@ -284,25 +284,25 @@ class Proposer:
         """Propose the queued writes that we had hoped to answer without the log, in order."""
         reads = origin.withdraw_reads()
         while reads.size:
-            group, row, words = reads.at(0)
-            if row.write:
+            group, command, words = reads.at(0)
+            if command.write:
                 if origin.queued_count > self.piggybacks_left(origin):
                     break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:
-                    self.write(origin, words, row.offset)
+                    self.write(origin, words, command.offset)
                     self._counts_from(batch, origin, group)
                     reads.popleft()
                     continue
                 except CommandError as error:
-                    row = row.failing(error)
+                    command = command.failing(error)
             reads.popleft()
             if self.may_piggyback(origin):
-                self.piggyback(origin, row, words)
+                self.piggyback(origin, command, words)
             else:
-                origin.queue_read(group, row, words)
-        for group, row, words in reads:
-            origin.queue_read(group, row, words)
+                origin.queue_read(group, command, words)
+        for group, command, words in reads:
+            origin.queue_read(group, command, words)
 
     def backdate(self, since: float) -> float:
         """Count the open batch's time limit from `since`, and return its new deadline.
@@ -698,7 +698,7 @@ class Proposer:
         for op in ops:
             origin = op.origin if isinstance(op, PiggybackedRead) else op
             origin.refuse(error if origin is op else retry)
-            origin.wake(self.dirty)
+            origin.wake(self.senders_to_flush)
 
     def _give_up_sent(self, count: int) -> None:
         """Time out the first `count` sent batches. They stay in the session."""

@@ -49,10 +49,10 @@ class _ReplayApplier(Applier):
     def __init__(self, service: NodeService, track: Track) -> None:
         super().__init__(
             service.host,
-            service.shard.rows,
+            service.shard.dispatch_table,
             service.shard.proposer,
             service.shard.read_queue,
-            service.shard.dirty,
+            service.shard.senders_to_flush,
             lambda: None,
             track,
         )
@@ -64,7 +64,7 @@ class _ReplayApplier(Applier):
     @property
     def failures(self) -> dict[str, int]:
         """How often handlers raised, by name."""
-        return dict(self._rows.failures)
+        return dict(self._dispatch_table.failures)
 
     def changed(self) -> list[str]:
         """The logged commands whose code has changed since they were written."""
@@ -83,19 +83,23 @@ class _ReplayApplier(Applier):
             if any(meaning.version > version for meaning in offers.get(key, ()))
         ]
 
-    def find_row(self, offset: int, words: Any) -> Any:
-        """Look up a row as a node does, with a stand-in for unknown commands."""
+    def find_command(self, offset: int, words: Any) -> Any:
+        """Look up a command as a node does, with a stand-in for unknown commands."""
         if offset == SYSTEM_OFFSET:
             self.ours += 1
             try:
-                return self._rows.find_logged(offset, words[0])
+                return self._dispatch_table.find_logged(offset, words[0])
             except CannotApply:  # a migration that this program lacks
-                return BoundCommand(words[0], self._lack, 1, UNLIMITED, self._rows.failures)
+                return BoundCommand(
+                    words[0], self._lack, 1, UNLIMITED, self._dispatch_table.failures
+                )
         try:
-            return super().find_row(offset, words)
+            return super().find_command(offset, words)
         except NodeFailure:
-            row = BoundCommand(str(words[0]).lower(), self._lack, 1, UNLIMITED, self._rows.failures)
-            return self._track.digested(row) if self._digesting else row
+            command = BoundCommand(
+                str(words[0]).lower(), self._lack, 1, UNLIMITED, self._dispatch_table.failures
+            )
+            return self._track.digested(command) if self._digesting else command
 
     def _lack(self, node: Any, words: Any) -> NoReturn:
         name = str(words[0]).lower()

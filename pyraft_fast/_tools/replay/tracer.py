@@ -28,8 +28,8 @@ Function: TypeAlias = Callable[[Any, list[Any]], Any]
 class CommandObserver(Protocol):
     """Records something about each command in the log."""
 
-    def watch(self, row: BoundCommand) -> Function:
-        """Wrap a row in a function that runs it, records it, and returns its reply."""
+    def watch(self, command: BoundCommand) -> Function:
+        """Wrap a command in a function that runs it, records it, and returns its reply."""
 
 
 class Tracer(Track):
@@ -42,9 +42,11 @@ class Tracer(Track):
     def begin(self) -> None:
         """An entry is about to apply."""
 
-    def digested(self, row: BoundCommand) -> Any:
-        """The row to run in place of `row`."""
-        return BoundCommand(row.name, self._watcher.watch(row), 1, UNLIMITED, row.failures)
+    def digested(self, command: BoundCommand) -> Any:
+        """The command to run in place of `command`."""
+        return BoundCommand(
+            command.name, self._watcher.watch(command), 1, UNLIMITED, command.failures
+        )
 
     def end(self, index: int) -> None:
         """The entry is applied."""
@@ -61,17 +63,17 @@ class Words:
         self._names: dict[str, int] = {}
         self._counts: Counter[int] = Counter()
 
-    def watch(self, row: BoundCommand) -> Function:
-        """Wrap a row so that each run adds its three words."""
-        touching = KeyRecorder(self._store, row.offset)
-        block, name = self._block, row.name
+    def watch(self, command: BoundCommand) -> Function:
+        """Wrap a command so that each run adds its three words."""
+        touching = KeyRecorder(self._store, command.offset)
+        block, name = self._block, command.name
         number = self._names.setdefault(name, len(self._names))
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()
-            answer = row.perform(node, words)
+            answer = command.perform(node, words)
             change = touching.digest(name)
-            block.extend((number, crc32c(encode(answer, WIDE, row)), change))
+            block.extend((number, crc32c(encode(answer, WIDE, command)), change))
             if len(block) >= BLOCK_WORDS:
                 self.flush()
             return answer
@@ -104,14 +106,14 @@ class Trace:
         self._named: dict[Any, list[Any]] = {}  # or fetched: a possible writer
         self._wrote_all: list[Any] = []
 
-    def watch(self, row: BoundCommand) -> Function:
-        """Wrap a row so that its runs are traced."""
-        touching = KeyRecorder(self._store, row.offset)
+    def watch(self, command: BoundCommand) -> Function:
+        """Wrap a command so that its runs are traced."""
+        touching = KeyRecorder(self._store, command.offset)
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()
-            answer = row.perform(node, words)
-            self._ran(row.name, words, answer, touching.keys())
+            answer = command.perform(node, words)
+            self._ran(command.name, words, answer, touching.keys())
             return answer
 
         return run

@@ -287,7 +287,7 @@ def test_callers_wait_in_one_line_whether_or_not_they_passed_the_log(odd: Cluste
         for _ in range(count):
             send(node, "odd.take")
         odd.run(0.1)
-    first, second = node.service.shard.rows.waits.waiters
+    first, second = node.service.shard.dispatch_table.waits.waiters
     assert first.wait.share == second.wait.share
 
 

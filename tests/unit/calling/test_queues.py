@@ -26,11 +26,11 @@ class Stock(Machine):
     @write
     def put(self, row: int) -> None:
         assert MAY_GO_ON.wait(60)
-        self.rows.append(row)
+        self.dispatch_table.append(row)
 
     @read
     def all(self) -> list[int]:
-        return sorted(self.rows)
+        return sorted(self.dispatch_table)
 
 
 @pytest.fixture

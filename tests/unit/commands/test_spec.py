@@ -14,7 +14,7 @@ from pyraft_fast._server.clients import connection_commands  # the last module w
 from pyraft_fast.ready import Queue
 from tests import ROOT
 from tests.unit.commands.fake_node import FakeNode
-from tests.unit.server.rows_of import rows_of
+from tests.unit.server.dispatch_table_of import dispatch_table_of
 
 PAGE = ROOT / "docs" / "commands.md"
 ONE = Keys(1, 1, 1)
@@ -78,7 +78,7 @@ def test_source_does_not_depend_on_a_handlers_module(node: FakeNode) -> None:
 
 def test_ready_made_machine_ignores_the_selected_database(tmp_path: Path) -> None:
     """Its writes touch database 0, so that is where its clients must wait."""
-    rows = rows_of(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Queue]))
+    rows = dispatch_table_of(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Queue]))
     waiting, length = rows.find("queue.waiting", -1), rows.find("llen", -1)
     assert (waiting.spec.source, waiting.offset) == (Source.MACHINE, 0)
     assert (length.spec.source, length.offset) == (Source.BUILT_IN, -1)

@@ -232,7 +232,7 @@ class Server(Shard):
             resume=idle,
             open=idle,
             entries_skipped=idle,
-            currency_changed=idle,
+            caught_up_changed=idle,
             ask_again=idle,
             begin_load=idle,
             hears=lambda: False,
@@ -260,11 +260,11 @@ class Server(Shard):
         quiet.waits, quiet.lock, quiet.callbacks = Nobody(), nullcontext(), quiet
         quiet.track = SimpleNamespace(every=0, needs_guard=False)
         self.outcomes = SimpleNamespace(unwritten=[])
-        self.versions = self.rows = self.expiry = self.stage = self.events = quiet
+        self.versions = self.dispatch_table = self.expiry = self.stage = self.events = quiet
         self.stall: Any = NoStall()
         self.saving: Any = Saved(self.applier)
         quiet.fail = self._fail
-        self.state, self.dirty = ShardState(quiet), []
+        self.state, self.senders_to_flush = ShardState(quiet), []
         self.state.started.set(True)
         self.link = Link(loop, spawn, self.state, idle)  # no request times out
         self.link.restarts = SimpleNamespace(ended=self._again)

@@ -71,7 +71,7 @@ class Scene:
         self.node.engine._service = self.service
         if rng.random() < 0.6:  # usually, expect these writes to change nothing
             for name in ("setnx", "lpop", "del"):
-                self.service.shard.rows.find(name).noop_score = 48  # type: ignore[union-attr]
+                self.service.shard.dispatch_table.find(name).noop_score = 48  # type: ignore[union-attr]
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind("")  # the kernel picks an abstract address
         self.listener.listen(64)

@@ -88,7 +88,7 @@ def test_a_staged_group_is_written_by_the_caller():
         assert piece is not None
         disk.pwrite(wal.fd, piece, wal.end - len(piece))
         disk.fdatasync(wal.fd)
-        wal.landed(True)
+        wal.mark_written(True)
     assert [entry.index for entry in wal.read(1, 6, 10_000)] == [1, 2, 3, 4, 5]
     disk.lose_power()
     assert Wal.open(FOLDER, NID, disk=disk, segment_bytes=SEGMENT_BYTES)[1].last == 5

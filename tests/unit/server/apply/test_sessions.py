@@ -40,7 +40,7 @@ def test_sessions_of_members_that_left_are_forgotten() -> None:
     sessions.judge(1, 1, 1)
     sessions.judge(2, 1, 1)
     sessions.keep([2, 3])
-    sessions.bar([1])
+    sessions.reject_removed([1])
     assert sessions.copy() == {2: (1, 1)}
     assert sessions.judge(1, 1, 1) == STALE
     assert sessions.judge(1, 9, 1) == STALE

@@ -238,7 +238,7 @@ def test_without_such_clients_handlers_run_as_they_are(tmp_path: Path) -> None:
 
         def is_plain() -> bool:
             client.ask("SET a 1")
-            return service(node).shard.rows.logged["SET"].function is strings.do_set
+            return service(node).shard.dispatch_table.logged["SET"].function is strings.do_set
 
         assert is_plain()
         with Cacher(node.engine.port, "HELLO 3", "CLIENT TRACKING ON"):

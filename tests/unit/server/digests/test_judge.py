@@ -40,7 +40,7 @@ from pyraft_fast.errors import ProtocolError
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker
-from tests.unit.server.rows_of import rows_of
+from tests.unit.server.dispatch_table_of import dispatch_table_of
 
 WORDS = st.integers(0, 2**64 - 1)
 SUMS = st.tuples(WORDS, WORDS).map(lambda pair: Sum(*pair))
@@ -312,7 +312,7 @@ def test_a_handler_that_is_replaced_while_it_is_looked_up_runs_no_more() -> None
     worker = MergedWorker(None, BaseWorker(), RedisWorker())
     host: Any = SimpleNamespace(nid="1", worker_map={0: worker}, store=Store(), data_lock=RLock())
     host.command_gate = Gate()
-    rows, track = rows_of(host), Track(ALL, host.store)
+    rows, track = dispatch_table_of(host), Track(ALL, host.store)
     for replaced in (False, True):
         version = rows.version
         row = rows.find_at(0, "set")

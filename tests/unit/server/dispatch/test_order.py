@@ -112,7 +112,7 @@ def test_small_answers_of_writes_keep_nobody_waiting(tmp_path: Path) -> None:
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
         assert client.reply() == "0"
-        assert service(node).shard.rows.failures == {}
+        assert service(node).shard.dispatch_table.failures == {}
 
 
 def test_stopping_swaps_no_answers(tmp_path: Path) -> None:

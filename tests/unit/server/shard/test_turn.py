@@ -69,8 +69,8 @@ def logged(world: World, **values: Any) -> None:
         return value
 
     for name in values:
-        world.rows[name] = world.row("set")
-        world.rows[name].name, world.rows[name].function = name, function
+        world.dispatch_table[name] = world.command("set")
+        world.dispatch_table[name].name, world.dispatch_table[name].function = name, function
 
 
 def ran(world: World) -> list[Any]:
@@ -105,7 +105,7 @@ def test_a_handler_out_of_memory_stops_the_node(is_own: bool) -> None:
 def test_replies_go_to_the_sender_of_each_command() -> None:
     world = World()
     logged(world, a="A", r="R", v=ValueError("odd"), e=RaftException("no"))
-    world.rows["r"].read, world.rows["r"].write = True, False
+    world.dispatch_table["r"].read, world.dispatch_table["r"].write = True, False
     line, call = world.slots[0], world.call
     assert line.dispatcher.run([["a", "1"], ["r", "1"], ["v", "1"]]) == 3
     for name in "ae":
@@ -118,15 +118,15 @@ def test_replies_go_to_the_sender_of_each_command() -> None:
     assert [entry[-1] for entry in ran(world)] == [0, PIGGYBACKED | 1, 1, 2, 3]
     told = [entry[-1] for entry in world.log if entry[0] == "call"]
     assert told == ["A", ("RaftException", "no")]
-    assert world.dirty == [line, call]
-    assert (line.waiting, line.answered, call.waiting, line.dirty) == (0, 3, 0, True)
+    assert world.senders_to_flush == [line, call]
+    assert (line.waiting, line.answered, call.waiting, line.needs_flush) == (0, 3, 0, True)
 
 
 def test_a_piggybacked_read_that_runs_out_of_memory_fails_alone() -> None:
     """Like any read, it has changed nothing, and other nodes do not run it."""
     world = World()
     logged(world, a="A", m=MemoryError())
-    world.rows["m"].read, world.rows["m"].write = True, False
+    world.dispatch_table["m"].read, world.dispatch_table["m"].write = True, False
     line = world.slots[0]
     assert line.dispatcher.run([["a", "1"], ["m", "1"]]) == 2
     world.turn_ends()
@@ -318,7 +318,7 @@ def test_a_waiting_reader_is_marked_once_when_its_group_is_confirmed() -> None:
     group = world.rounds.open
     group.origins[:] = [one, two, one, three]  # two was answered in another way
     three.wake([])
-    dirty: list[Any] = []
-    group.confirm(dirty)
-    assert (dirty, group.origins, group.confirmed) == ([one], [], True)
-    assert (one.dirty, two.dirty) == (True, False)
+    senders_to_flush: list[Any] = []
+    group.confirm(senders_to_flush)
+    assert (senders_to_flush, group.origins, group.confirmed) == ([one], [], True)
+    assert (one.needs_flush, two.needs_flush) == (True, False)

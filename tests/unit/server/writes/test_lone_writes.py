@@ -84,7 +84,7 @@ def test_lone_writes_take_the_shortcut_and_are_counted(mailbox: FakeMailbox) -> 
     assert [mailbox.submit("incr", "k").get(60) for _ in range(3)] == [2, 3, 4]
     assert len(mailbox.numbers) == 3
     assert stats.commands == before + 3
-    assert service(mailbox.node).shard.rows.command_stats["incr"].calls == 4
+    assert service(mailbox.node).shard.dispatch_table.command_stats["incr"].calls == 4
     assert service(mailbox.node).front.calls.count == 0
 
 

@@ -38,7 +38,7 @@ BUSY = {
 
 
 def rows(node: FakeNode) -> dict[str, Any]:
-    return service(node).front.rows.known
+    return service(node).front.dispatch_table.known
 
 
 def look_again(node: FakeNode) -> None:
@@ -271,7 +271,7 @@ def test_a_failing_no_op_check_is_reported_and_the_log_decides(tmp_path: Path) -
     with running(tmp_path) as node, node.client() as client:
         node.worker.handler["take"] = [do_take, "we", 1, 1]
         assert client.ask("TAKE it") == 7
-        info = node.in_loop(lambda: service(node).shard.rows.failures)
+        info = node.in_loop(lambda: service(node).shard.dispatch_table.failures)
         assert info == {"take": 1}
 
 

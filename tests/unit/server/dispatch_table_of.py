@@ -1,4 +1,4 @@
-"""Dispatch table rows for a host that has no running node."""
+"""A dispatch table for a host that has no running node."""
 
 from __future__ import annotations
 
@@ -10,6 +10,6 @@ from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
 from tests.sim.loop import HandLoop
 
 
-def rows_of(host: Any) -> DispatchTable:
+def dispatch_table_of(host: Any) -> DispatchTable:
     owner = VersionOwner(*[lambda *_: None] * 7, lambda saved, path: False, lambda it: it)
     return DispatchTable(host, Versions(host, HandLoop(), owner, ""), COMMANDS)
