@@ -39,6 +39,7 @@ from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
 from pyraft_fast._commands.state.handler_warnings import TUPLE_ARGUMENT
+from pyraft_fast._commands.targets import worker_of
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._node.context_manager import NodeContextManager
@@ -403,11 +404,11 @@ class RaftNode(NodeContextManager):
         self._warn_of_types(cmd, 0)
         return self.engine.submit(cmd)
 
-    def _warn_of_types(self, words: Any, offset: int) -> None:
+    def _warn_of_types(self, words: Any, target: int) -> None:
         """Warn of numbers as names, and of tuples, which the log turns into lists."""
         if not isinstance(words, (list, tuple)) or MISLEADING_TYPES.isdisjoint(map(type, words)):
             return
-        worker = self.worker_map.get(max(0, offset))
+        worker = self.worker_map.get(worker_of(target))
         name = str(words[0]).lower()
         if worker is None or name in self.machines.methods:  # a machine restores declared types
             return

@@ -158,7 +158,7 @@ cpdef Py_ssize_t warm_reads(data, Queue reads, DeadlineTable deadlines=None) exc
 
 
 cpdef warm_entry(data, list commands, DeadlineTable deadlines=None):
-    """Prefetch for some (offset, words) commands of an entry."""
+    """Prefetch for some (target, words) commands of an entry."""
     cdef Sought sought
     cdef Py_ssize_t position
     cdef tuple command

@@ -46,8 +46,8 @@ class PendingCall(Future):
 
     __slots__ = ("_is_late", "_is_sent", "_sender", "carrier", "number", "operation", "queue")
 
-    def __init__(self, sender: Sender, operation: Operation, offset: int = 0) -> None:
-        Future.__init__(self, operation.words, offset)
+    def __init__(self, sender: Sender, operation: Operation, target: int = 0) -> None:
+        Future.__init__(self, operation.words, target)
         self.operation = operation
         self.carrier: Carrier | None = None
         self.number = 0  # by which the carrier knows it

@@ -142,9 +142,9 @@ class ProgramSender(Sender):
         call.level = level
         return self._start(call, blocks)
 
-    def request(self, words: list[Any], offset: int, blocks: bool) -> Future:
+    def request(self, words: list[Any], target: int, blocks: bool) -> Future:
         """Send any command to the node in another worker."""
-        call = self._new_call(words, self._kind_in_table(words, offset), None, offset)
+        call = self._new_call(words, self._kind_in_table(words, target), None, target)
         try:
             call.packed = objects.pack(words)
         except RaftException as error:
@@ -152,28 +152,28 @@ class ProgramSender(Sender):
             return call
         return self._start(call, blocks)
 
-    def _kind_in_table(self, words: list[Any], offset: int) -> CommandKind:
+    def _kind_in_table(self, words: list[Any], target: int) -> CommandKind:
         """Look a command up in our own handler table, which is the same as the node's."""
-        worker = self.node.worker_map.get(offset)
+        worker = self.node.worker_map.get(target)
         if worker is None or not words or not isinstance(words[0], str):
             return CommandKind(is_read=True)  # the node will say what is wrong
         spec = worker.table.resolve(words[0])
         if spec is None:
             return CommandKind(is_read=True)
-        if not offset and spec.name in (ONCE, END):  # the program has sessions of its own
+        if not target and spec.name in (ONCE, END):  # the program has sessions of its own
             return CommandKind(waits=self._kind_in_table(inner_command(words), 0).waits)
-        if spec.local or (spec.logged and offset):  # RAFT.ONCE cannot carry it
+        if spec.local or (spec.logged and target):  # RAFT.ONCE cannot carry it
             return CommandKind(waits=spec.is_blocking, may_repeat=False)
         return CommandKind(spec.logged, not spec.logged, spec.is_blocking)
 
     def _new_call(
-        self, words: list[Any], kind: CommandKind, timeout: float | None, offset: int
+        self, words: list[Any], kind: CommandKind, timeout: float | None, target: int
     ) -> ProgramCall:
         if self._pid != os.getpid():
             self._start_anew()
         now = self.clock.time()
         operation = Operation(self.sessions, self.cluster_clock, words, kind, now, timeout)
-        call = ProgramCall(self, operation, offset)
+        call = ProgramCall(self, operation, target)
         call.level = None
         call.packed = None
         return call

@@ -3,7 +3,7 @@
 A frame is a length and a list of messages, each a list of plain data. From the worker:
 
     CALL NUMBER PREFIX WORDS LEVEL        a call to a machine, behind the words of RAFT.ONCE or none
-    REQUEST NUMBER PREFIX PACKED OFFSET   any command; see `objects` for its words
+    REQUEST NUMBER PREFIX PACKED TARGET   any command; see `objects` for its words
     INTEREST NUMBER PAUSED ABANDONED      the caller has stopped waiting, or is back
 
 From the node, in any order:

@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar
 from pyraft_fast._calling.methods import Ask, Calls, Proxy
 from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.signatures import Handlers, table_of
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native import _entry
 from pyraft_fast._server.memory.expiry import LATE_MS, Expiry
 from pyraft_fast._server.memory.limit import Memory
@@ -112,7 +112,7 @@ class Cluster:
         versions = self.leader.node.machines.versions
         for lineage in versions.in_order():
             for words in versions.entries_at_once(lineage):
-                self.leader.shard.proposer.write_ahead(words, SYSTEM_OFFSET)
+                self.leader.shard.proposer.write_ahead(words, SYSTEM_TARGET)
                 self._settle()
 
     # Commands

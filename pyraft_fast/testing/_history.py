@@ -110,7 +110,7 @@ class Recorder:
             command.is_built_in and command.spec.applied is not None
         ):  # one node has computed its result
             return command.perform
-        touching = KeyRecorder(self._store, command.offset)
+        touching = KeyRecorder(self._store, command.target)
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()

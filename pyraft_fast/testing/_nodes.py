@@ -100,10 +100,10 @@ class SimulatedNode(RaftNode):
         until = self.index + 1 if end is None else min(end, self.index + 1)
         heads = ((_entry.header(record), record) for record in self.engine.group.entries.records)
         items = [
-            LogItem(head.term, head.index, head.time_ms / 1000, offset, words).to_dict()
+            LogItem(head.term, head.index, head.time_ms / 1000, target, words).to_dict()
             for head, record in heads
             if head.kind == _entry.KIND_COMMANDS and (start or 0) <= head.index < until
-            for offset, words in _entry.decode_record(record)
+            for target, words in _entry.decode_record(record)
         ]
         found = Future(("getlog", start, end))
         found.set(items[:LOG_ITEMS_MAX])

@@ -71,12 +71,12 @@ class SimulatedEngine(Engine):
         """Start a call. Unless a handler makes it, waiting for its answer advances the clock."""
         return start() if self.is_handling else self.owner.run(start)
 
-    def submit_here(self, words: Words, offset: int, level: ReadLevel | None = None) -> Future:
+    def submit_here(self, words: Words, target: int, level: ReadLevel | None = None) -> Future:
         """See `Engine`."""
         if self._replica.state.is_stopping:  # a retried call outlives a restart
             successor: Engine = self._replica.successor.node.engine
-            return successor.submit_here(words, offset, level)
-        return self.drive(partial(super().submit_here, words, offset, level))
+            return successor.submit_here(words, target, level)
+        return self.drive(partial(super().submit_here, words, target, level))
 
     def _in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
         def start() -> Future:

@@ -80,9 +80,9 @@ class Reply(PendingRead):
 
     __slots__ = ("_time",)
 
-    def __init__(self, time: Time, words: Sequence[Any], offset: int = 0) -> None:
+    def __init__(self, time: Time, words: Sequence[Any], target: int = 0) -> None:
         super().__init__("")
-        self.cmd, self.worker_offset, self._time = words, offset, time
+        self.cmd, self.worker_offset, self._time = words, target, time
 
     @classmethod
     def following(cls, time: Time, source: Future) -> Reply:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.state.rules import HASHED_REPEATS
 from pyraft_fast._commands.state.watches import EXEC, WATCH
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast.errors import (
@@ -224,9 +224,9 @@ class Clients:
 
         def enter(*words: Any) -> None:
             if service.front.gate.unavailable() is None and service.host.store.level > 1:
-                call = Call(list(words), SYSTEM_OFFSET, Future(words))
+                call = Call(list(words), SYSTEM_TARGET, Future(words))
                 with fatal_errors():  # as in a connection's turn
-                    service.shard.proposer.write(call, list(words), SYSTEM_OFFSET)
+                    service.shard.proposer.write(call, list(words), SYSTEM_TARGET)
 
         enter(WATCH, name, keys, True)
         machine.serving.after(self.random.uniform(0.0, WATCH_SECONDS), enter, EXEC, name, writes)

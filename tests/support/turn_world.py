@@ -294,15 +294,15 @@ class World:
     def is_behind(self) -> bool:
         return self.behind
 
-    def find(self, name: str, offset: int = 0) -> Any:
+    def find(self, name: str, target: int = 0) -> Any:
         command = self.dispatch_table.get(name.lower())
         self.log.append(("look up", name))
         if command is not None:
             self.front.dispatch_table.known[name] = command
         return command
 
-    def find_logged(self, offset: int, name: str) -> Any:
-        self.log.append(("look up in the log", offset, name))
+    def find_logged(self, target: int, name: str) -> Any:
+        self.log.append(("look up in the log", target, name))
         return self.dispatch_table.get(name.lower())
 
     def hold(self, receiver: Any, out: bytearray, nbytes: int) -> bool:
@@ -400,8 +400,8 @@ class World:
 
     def foreign(self, commands: list[Any]) -> None:
         batch = _entry.Batch()
-        for offset, words in commands:
-            batch.add(words, offset)
+        for target, words in commands:
+            batch.add(words, target)
         count = batch.count
         self.record(0, 0, 0, count, batch.take())
 
@@ -427,13 +427,13 @@ class World:
             origin.settle()
 
     def calls(self, commands: list[Any]) -> None:
-        for offset, words in commands:
+        for target, words in commands:
             command = self.dispatch_table[words[0].lower()]
             if not command.write:
                 self.front.reader.read(self.call, command, words)
-            elif offset or not self.front.reader.write_noop(self.call, command, words):
+            elif target or not self.front.reader.write_noop(self.call, command, words):
                 try:
-                    self.proposer.write(self.call, words, offset)
+                    self.proposer.write(self.call, words, target)
                 except CommandError as error:
                     self.log.append(shown(error))
 

@@ -31,7 +31,7 @@ from pyraft_fast.protocol.replies import Status
 STORE: Final = "acl:users"  # no machine has such a name
 DEFAULT: Final = "default"
 FREE: Final = "on\nnopass\n~*\n&*\n+@all"  # the initial rules of `default`
-# Names of entries from `agreement.SYSTEM_OFFSET`.
+# Names of entries from `SYSTEM_TARGET`.
 SET, DELETE = "acl setuser", "acl deluser"
 
 

@@ -28,7 +28,7 @@ def do_unwatch(context: Context, words: Words) -> None:
 def do_exec(context: Context, words: Words) -> object:
     """Apply `EXEC name writes [database ...]`. Databases are listed unless only 0 is watched.
 
-    A write to a database other than 0 has its offset before its name.
+    A write to a database other than 0 has its target before its name.
     """
     execute: Any = context.store.watches.execute
     return execute(context, words)

@@ -13,6 +13,7 @@ from pyraft_fast._commands.fingerprint import package
 from pyraft_fast._commands.spec import HandlerT, mark
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.view import DataView
+from pyraft_fast._commands.targets import target_of
 from pyraft_fast._commands.words import Handler, Words
 
 
@@ -74,7 +75,9 @@ class NodeInDatabase:
 
     def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
         """Like `RaftNode.propose`, in this database."""
-        return self.outside.propose(cmd, worker_offset or -int(self.store.number), async_run)
+        return self.outside.propose(
+            cmd, worker_offset or target_of(int(self.store.number)), async_run
+        )
 
     def call(self, *words: Any) -> Any:
         """Like `RaftNode.call`, in this database."""

@@ -26,9 +26,6 @@ from pyraft_fast.errors import ProtocolError
 
 LEVEL: Final = 9  # the highest level that this release supports
 LEVEL_MIN: Final = 5  # lower levels are replayed, but take no new writes
-# Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
-# reserved for traffic between nodes, so no worker has this offset.
-SYSTEM_OFFSET: Final = 1
 # The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
 # Releases from 0.5 on would accept any level. They stop at the entry that comes with the rise.
@@ -141,6 +138,6 @@ def unpinned(name: str) -> str:
     return name if found is None else found[1]
 
 
-def key_of(offset: int, name: str) -> str:
+def key_of(worker: int, name: str) -> str:
     """A command's key in the agreement. Commands of extra workers are prefixed with the offset."""
-    return f"{offset}:{name}" if offset else unpinned(name)
+    return f"{worker}:{name}" if worker else unpinned(name)

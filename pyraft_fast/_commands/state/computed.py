@@ -14,8 +14,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.results import LoggedResult, Result, StoreChange
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch
 from pyraft_fast.errors import RaftException, TryAgain
@@ -77,7 +78,7 @@ class Delegation(NamedTuple):
 def system_command(words: list[object]) -> bytes:
     """Encode a command of the system's own for an entry's payload."""
     batch = Batch()
-    batch.add(words, SYSTEM_OFFSET)
+    batch.add(words, SYSTEM_TARGET)
     return batch.take()
 
 

@@ -1,7 +1,6 @@
 """The databases other than 0, each of which is a separate Store.
 
-The log marks a command's database with a negative worker offset: -3 means database 3. No real
-worker has such an offset.
+A command's target in the log names its database (`_commands.targets`).
 
 A handler simply sees its database's store as `node.store`. Shared state, such as the time, is
 copied into a store when it is entered. A program's own handlers work in database 0, unless they ask
@@ -25,12 +24,13 @@ from pyraft_fast._commands.state.interfaces import OnceSessions
 from pyraft_fast._commands.state.repairs import Repairs
 from pyraft_fast._commands.state.scans import ScannedDatabase, Scans
 from pyraft_fast._commands.state.watches import Watches
+from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import int32
 from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast._native._keyspace import DigestedRow, Outcome
 from pyraft_fast.errors import CommandError, StorageError
 
-COUNT: Final = "databases"  # the name of an entry at `agreement.SYSTEM_OFFSET`
+COUNT: Final = "databases"  # the name of an entry at `SYSTEM_TARGET`
 COUNT_FIRST: Final = 16  # the number of databases until an entry changes it
 Number: TypeAlias = int | str  # a str names a store that clients cannot select
 T = TypeVar("T")
@@ -45,11 +45,6 @@ def name_in(name: str, number: Number) -> str:
 def _order(number: Number) -> tuple[int, str]:
     """A sort key that puts numbers before names."""
     return (number, "") if isinstance(number, int) else (DATABASES_MAX, number)
-
-
-def database_at(offset: int) -> int:
-    """The database that commands at this worker offset work in."""
-    return max(0, -offset)
 
 
 class OwnedDatabase(ScannedDatabase, Protocol):
@@ -136,9 +131,9 @@ class Databases(Generic[StoreT]):
         store.now_ms, store.shift_ms, store.level = main.now_ms, main.shift_ms, main.level
         return store
 
-    def at(self, offset: int) -> StoreT:
-        """The store that commands at this worker offset work in."""
-        return self.enter(database_at(offset))
+    def at(self, target: int) -> StoreT:
+        """The store that commands at this target work in."""
+        return self.enter(database_of(target))
 
     def others(self) -> Iterator[StoreT]:
         """All stores except database 0: numbered ones in order, then named ones.

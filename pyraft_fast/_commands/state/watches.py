@@ -31,7 +31,7 @@ from pyraft_fast._limits import WATCHES_BYTES_MAX
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import StorageError
 
-# The names of entries at `agreement.SYSTEM_OFFSET`.
+# The names of entries at `SYSTEM_TARGET`.
 WATCH, UNWATCH, EXEC = "watch", "unwatch", "exec"
 
 KEY_BYTES: Final = 64  # the overhead charged for each key and for each watch

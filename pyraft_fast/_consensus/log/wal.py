@@ -288,9 +288,9 @@ class Wal:
 
         They belong in the file `fd`, and end at the offset `end`.
 
-        The caller must then call `mark_written` before any other writing method. Returns None if one
-        write is not enough and `append` must be used: a new segment is due, or the caller will sync
-        only this piece (`synced`) and earlier data are not durable. Writer thread.
+        The caller must then call `mark_written` before any other writing method. Returns None if
+        one write is not enough and `append` must be used: a new segment is due, or the caller will
+        sync only this piece (`synced`) and earlier data are not durable. Writer thread.
         """
         first_index = self._check(state, records)
         size = 0

@@ -13,16 +13,11 @@ from pyraft_fast._commands.data.once import do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.envelope import inner_name
 from pyraft_fast._commands.spec import CommandSpec, Source
-from pyraft_fast._commands.state.agreement import (
-    LEVEL_MIN,
-    SYSTEM_OFFSET,
-    Agreement,
-    Meaning,
-    unpinned,
-)
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, Meaning, unpinned
 from pyraft_fast._commands.state.entries import do_repair
 from pyraft_fast._commands.state.rules import CHECKED_WRAPPERS
 from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.targets import SYSTEM_TARGET, database_of
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy import rules
@@ -43,15 +38,15 @@ def as_bound_at(spec: CommandSpec, level: int) -> CommandSpec:
     return spec
 
 
-def as_replayed(spec: CommandSpec, level: int, offset: int, name: str) -> CommandSpec:
+def as_replayed(spec: CommandSpec, level: int, target: int, name: str) -> CommandSpec:
     """The spec at a level of a command that the log has under this name."""
     spec = as_bound_at(spec, level)
     function = spec.function
     if level < rules.MACHINE_CATALOG and spec.name != name.lower():  # digests cover the name
         spec = replace(spec, name=name.lower())
-    if offset < 0 and level < rules.AGREEMENTS:
+    if database_of(target) and level < rules.AGREEMENTS:
         return replace(spec, function=_refuse, applied=None)
-    if offset == SYSTEM_OFFSET and name.startswith(MIGRATE) and level < LEVEL_MIN:
+    if target == SYSTEM_TARGET and name.startswith(MIGRATE) and level < LEVEL_MIN:
         return replace(spec, source=Source.MACHINE)  # every node runs the program's code
     if any(function is handler and level < first for handler, first in FIRST_LEVELS):
         return replace(spec, function=_refuse)

@@ -9,14 +9,8 @@ from typing import NoReturn
 import msgspec
 
 from pyraft_fast._commands.spec import Source, mark
-from pyraft_fast._commands.state.agreement import (
-    SYSTEM_OFFSET,
-    Agreement,
-    Lacking,
-    Meaning,
-    key_of,
-    read_value,
-)
+from pyraft_fast._commands.state.agreement import Agreement, Lacking, Meaning, key_of, read_value
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Words
 from pyraft_fast._legacy import rules
@@ -53,16 +47,16 @@ class ReplayingVersions(Versions):
         """Without a catalog, a class may run on a state that it does not fit, and migrate it."""
         return self.host.store.level < rules.MACHINE_CATALOG or super()._fits(key, meaning)
 
-    def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
+    def logged(self, target: int, name: str, own: Function | None) -> Function | None:
         """A name such as `orders.add@2` may be in the log before all nodes understood it."""
         agreement, low = self.host.store.agreement, name.lower()
-        key = key_of(offset, low)
-        if offset == SYSTEM_OFFSET or agreement.level >= rules.MACHINE_CATALOG:
-            return super().logged(offset, name, own)
+        key = key_of(target, low)
+        if target == SYSTEM_TARGET or agreement.level >= rules.MACHINE_CATALOG:
+            return super().logged(target, name, own)
         if agreement.level < rules.AGREEMENTS:
             return self._find(key, self._recorded[key]) if key in self._recorded else own
         if key == low or ":" in key:
-            return super().logged(offset, name, own)
+            return super().logged(target, name, own)
 
         def refused(node: object, words: Words) -> NoReturn:
             raise early_pin(agreement, low)

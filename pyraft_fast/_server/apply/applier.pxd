@@ -92,7 +92,7 @@ cdef class Applier:
     cdef list _own(
         self, unsigned long long incarnation, unsigned long long start, unsigned long long batch
     )
-    cdef _command_of(self, dict known, offset, words)
+    cdef _command_of(self, dict known, target, words)
     @cython.locals(
         stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
         now=cython.longlong

@@ -13,7 +13,7 @@ cdef Bounds bounds
 
 cdef class Call(Origin):
     cdef public object words, future, value
-    cdef public Py_ssize_t offset
+    cdef public Py_ssize_t target
     cdef public CallQueue calls
     cdef bint is_in_window, is_remote
 
@@ -49,4 +49,4 @@ cdef class CallQueue:
     @cython.locals(added_bytes=cython.longlong)
     cdef bint _try(self, Call call, BoundCommand command) except -1
     cdef _queue(self, Call call, BoundCommand command)
-    cdef _write(self, Call call, offset)
+    cdef _write(self, Call call, target)

@@ -56,10 +56,10 @@ def _size_of(words: Words) -> int:
 class Call(Origin):
     """One in-process command and the future of its answer."""
 
-    def __init__(self, words: Words, offset: int, future: Future) -> None:
+    def __init__(self, words: Words, target: int, future: Future) -> None:
         Origin.__init__(self)
         self.words = words
-        self.offset = offset
+        self.target = target
         self.future = future
         self.calls: CallQueue | None = None  # while it counts there
         self.is_in_window = False
@@ -141,7 +141,7 @@ class CallQueue:
             self._admit(call, command)
 
     def _command_of(self, call: Call) -> Any:
-        return self._dispatch_table.find_at(call.offset, call.words[0]) if call.words else None
+        return self._dispatch_table.find_at(call.target, call.words[0]) if call.words else None
 
     def _admit(self, call: Call, command: BoundCommand | None) -> None:
         if not self.held:
@@ -306,17 +306,17 @@ class CallQueue:
             return
         if command.noop_score < NOOP_SCORE_MIN and command.name in self._idle:
             command.noop_score += 1  # the log shows which writes of machines change nothing
-        if call.offset > 0 or not reader.write_noop(call, command, call.words):
-            self._write(call, command.offset)
+        if call.target > 0 or not reader.write_noop(call, command, call.words):
+            self._write(call, command.target)
 
     def write_last(self, call: Call) -> None:
         """Write an entry that completes an admitted command, even while the node stops."""
         call.calls = self
         self.count += 1
-        self._write(call, call.offset)
+        self._write(call, call.target)
 
-    def _write(self, call: Call, offset: int) -> None:
+    def _write(self, call: Call, target: int) -> None:
         try:
-            self.reader.proposer.write(call, call.words, offset)
+            self.reader.proposer.write(call, call.words, target)
         except CommandError as error:
             call.finish(_encoding_error(call.words, error))

@@ -29,7 +29,7 @@ cdef class Connection(Origin):
     cdef readonly ReplyBudget budget
     cdef public Caller caller
     cdef public object dispatch_table
-    cdef public long long offset
+    cdef public long long target
     cdef public dict known
     cdef public object transaction
     cdef public object last_command

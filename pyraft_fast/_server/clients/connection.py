@@ -20,6 +20,7 @@ from pyraft_fast._calling.packed_calls import pack_reply
 from pyraft_fast._commands.envelope import wrap_answer
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_each
+from pyraft_fast._commands.targets import NOWHERE
 from pyraft_fast._config.address import address_of
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._queues import Numbers, Queue
@@ -32,7 +33,7 @@ from pyraft_fast._server.clients.client_state import ClientInfo, InputBuffer
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.clients.reply_budget import ReplyBudget
-from pyraft_fast._server.dispatch.bound_command import NOWHERE, BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast.errors import (
     ClusterDown,
@@ -84,7 +85,7 @@ class Connection(Origin):
         # `DispatchTable`, or `TrackedClient` while the client caches keys.
         self.dispatch_table: Any = front.dispatch_table
         self.read_mode = front.read_queue.default
-        self.offset = 0  # selects the database; see `_commands.state.databases`
+        self.target = 0  # selects the database; see `_commands.state.databases`
         self.known = front.dispatch_table.known  # cached commands of that database
         self.transaction: Mode | None = None
         self.last_command = ""
@@ -215,14 +216,14 @@ class Connection(Origin):
             else:
                 transport.pause_reading()
 
-    def enter(self, offset: int) -> None:
-        """Select the database at `offset`."""
-        self.offset = offset
-        self.known = self.dispatch_table.known_at(offset)
+    def enter(self, target: int) -> None:
+        """Select the database at `target`."""
+        self.target = target
+        self.known = self.dispatch_table.known_at(target)
 
     def deselect(self) -> None:
         """After a refused SELECT, keep the client from using database 0 by mistake."""
-        if not self.offset:
+        if not self.target:
             self.enter(NOWHERE)
 
     # Answers

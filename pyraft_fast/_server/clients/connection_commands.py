@@ -17,8 +17,8 @@ from pyraft_fast._commands.admin.info import REDIS_VERSION
 from pyraft_fast._commands.admin.passwords import authenticate, greet, is_plain, valid_name
 from pyraft_fast._commands.blocking import Unblocked
 from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
-from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.targets import NOWHERE, database_of
 from pyraft_fast._commands.words import Reply, integer
 from pyraft_fast._config.address import address_of
 from pyraft_fast._server.clients import (
@@ -33,7 +33,6 @@ from pyraft_fast._server.clients import (
 from pyraft_fast._server.clients.client_memory import unsent_bytes
 from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection
 from pyraft_fast._server.clients.transactions import Transaction
-from pyraft_fast._server.dispatch.bound_command import NOWHERE
 from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._server.sharding.interface import COMMANDS as LINKS
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
@@ -322,7 +321,7 @@ def describe(connection: Connection) -> str:
     now = connection.front.clock
     transaction, subscriber = connection.transaction, subscriptions.find(connection)
     queued = len(transaction.commands) if isinstance(transaction, Transaction) else -1
-    database = -1 if connection.offset == NOWHERE else database_at(connection.offset)
+    database = -1 if connection.target == NOWHERE else database_of(connection.target)
     flags = (
         "O" * (connection in connection.front.monitors)
         + "P" * (subscriber is not None)

@@ -332,10 +332,10 @@ class Dispatcher:
         client = self.connection
         if client.transaction is not None and isinstance(client.transaction, Transaction):
             transaction = client.transaction
-            if transaction.offset != client.offset:
-                return client.dispatch_table.find(name, transaction.offset)
+            if transaction.target != client.target:
+                return client.dispatch_table.find(name, transaction.target)
         command = client.known.get(name)
-        return client.dispatch_table.find(name, client.offset) if command is None else command
+        return client.dispatch_table.find(name, client.target) if command is None else command
 
     def _run_at_once(self, command: BoundCommand, words: list[str]) -> None:
         command.stats.calls += 1
@@ -392,6 +392,6 @@ class Dispatcher:
         stats = command.stats_for(words)
         stats.calls += 1
         try:
-            self._front.proposer.write(client, words, command.offset)
+            self._front.proposer.write(client, words, command.target)
         except CommandError as error:
             client.reply(error)

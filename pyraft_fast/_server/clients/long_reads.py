@@ -25,7 +25,7 @@ def in_steps(command: BoundCommand, level: ReadMode, calls: CallQueue) -> BoundC
             node.store.background_jobs.may_answer = False
 
     def begin(node: object, words: Words) -> Future:
-        call = Call(words, command.offset, Future(words))
+        call = Call(words, command.target, Future(words))
         call.read_mode = level
         calls.resume(call, command.as_read(read))
         return call.future

@@ -10,7 +10,7 @@ from pyraft_fast._commands.envelope import unwrapped
 from pyraft_fast._commands.machine_call import PROGRAM, source_of
 from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
-from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import Reply, Words, arity_error, integer, option
 from pyraft_fast._limits import MONITORS_MAX
 from pyraft_fast._native._raw_text import decode_raw
@@ -200,12 +200,12 @@ def monitor(connection: Connection, words: Words) -> Status:
 def show(connection: Connection, words: list[str]) -> None:
     """Send a client's command to all monitors."""
     if words[0].lower() != "raft.link":  # traffic between groups, which includes users
-        _show(connection.front, connection.offset, connection.info.peer, decode_raw(words))
+        _show(connection.front, connection.target, connection.info.peer, decode_raw(words))
 
 
-def show_worker_call(front: Front, offset: int, words: Words) -> None:
+def show_worker_call(front: Front, target: int, words: Words) -> None:
     """Send the command of a web server's worker to all monitors, as its program has written it."""
-    _show(front, min(offset, 0), WORKER, unwrapped(words))
+    _show(front, min(target, 0), WORKER, unwrapped(words))
 
 
 def show_own_call(front: Front, words: Words) -> None:
@@ -216,12 +216,12 @@ def show_own_call(front: Front, words: Words) -> None:
         show_worker_call(front, 0, words)
 
 
-def _show(front: Front, offset: int, peer: str, words: Words) -> None:
+def _show(front: Front, target: int, peer: str, words: Words) -> None:
     texts = [
         as_text(word)
         for word in without_secret_arguments(words, front.dispatch_table.executor.secrets)
     ]
     shown = " ".join(map(quoted, shortened(texts, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)))
-    line = _line(f"{time.time():.6f} [{database_at(offset)} {peer}] {shown}")
+    line = _line(f"{time.time():.6f} [{database_of(target)} {peer}] {shown}")
     for monitor in list(front.monitors):
         monitor.receive(line)

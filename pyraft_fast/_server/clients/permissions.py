@@ -222,7 +222,7 @@ class Permissions:
         user = connection.caller.user
         signature = signature_of(self.users, user)
         words = wrap(envelope, [wrapper, signature, *inner])
-        found = connection.dispatch_table.find(words[0], command.offset)
+        found = connection.dispatch_table.find(words[0], command.target)
         return found or command.failing(refused(Denial(COMMAND, 0, command.name), user.name)), words
 
     # Changes from the log

@@ -64,12 +64,12 @@ class TrackedClient:
 
     # The interface of DispatchTable
 
-    def known_at(self, offset: int) -> dict[str, BoundCommand]:
+    def known_at(self, target: int) -> dict[str, BoundCommand]:
         return self.known
 
-    def find(self, name: str, offset: int = 0) -> BoundCommand | None:
+    def find(self, name: str, target: int = 0) -> BoundCommand | None:
         """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
-        command = self.dispatch_table.find(name, offset)
+        command = self.dispatch_table.find(name, target)
         is_noted = self.caching if OPTIN in self.modes else not self.caching
         if command is None or not command.read or not is_noted or BCAST in self.modes:
             return command
@@ -99,15 +99,15 @@ class TrackedClient:
             if self.connection.proto == 3:
                 self._send(PubSubMessage("invalidate", keys))
             return
-        target = self.connection.front.clients.get(self.redirect)
-        if target is None:
+        recipient = self.connection.front.clients.get(self.redirect)
+        if recipient is None:
             self.is_broken = True
             if self.connection.proto == 3:
                 self._send(PubSubMessage("tracking-redir-broken", self.redirect))
-        elif target.proto == 3:
-            target.receive(PubSubMessage("invalidate", keys))
-        elif subscriptions.find(target) is not None:
-            target.receive(PubSubMessage("message", CHANNEL, keys))
+        elif recipient.proto == 3:
+            recipient.receive(PubSubMessage("invalidate", keys))
+        elif subscriptions.find(recipient) is not None:
+            recipient.receive(PubSubMessage("message", CHANNEL, keys))
 
     def _send(self, message: PubSubMessage) -> None:
         connection = self.connection
@@ -146,7 +146,7 @@ class TrackingTable(Origin):
                 self, connection
             )
             self._by_number[connection.id] = client
-            connection.enter(connection.offset)
+            connection.enter(connection.target)
             if len(self.clients) == 1:
                 self._switched()
         client.modes, client.redirect, client.is_broken = modes, redirect, False
@@ -159,7 +159,7 @@ class TrackingTable(Origin):
             return
         del self._by_number[connection.id]
         connection.dispatch_table = connection.front.dispatch_table
-        connection.enter(connection.offset)
+        connection.enter(connection.target)
         for prefix in client.prefixes:
             del self._broadcast[prefix][client]
             if not self._broadcast[prefix]:

@@ -17,7 +17,7 @@ cdef object QUEUED, WAIT, Wait
 cdef class Transaction(Origin):
     cdef public Connection connection
     cdef Front _front
-    cdef public long long offset
+    cdef public long long target
     cdef public list commands
     cdef Py_ssize_t _priced
     cdef bint _has_data_commands_only

@@ -21,9 +21,9 @@ from pyraft_fast._commands.data.costs import COMMAND_STEPS_MAX
 from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.state.selection import inside
 from pyraft_fast._commands.state.watches import Watch, WatchEntry
+from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import arity_error, subcommand_error
 from pyraft_fast._limits import BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, MIB, TRANSACTION_STEPS_MAX
 from pyraft_fast._native._raw_text import RawText
@@ -67,7 +67,7 @@ class Transaction(Origin):
         self.connection = connection
         self._front = self.connection.front  # the field has a C type, and the argument does not
         self.read_mode = self.connection.read_mode
-        self.offset = self.connection.offset  # of the database that the next command works in
+        self.target = self.connection.target  # of the database that the next command works in
         self.commands: list[tuple[BoundCommand, list[str]]] = []
         self._priced = 0  # how many of them do work that depends on the data
         self._has_data_commands_only = True
@@ -141,13 +141,13 @@ class Transaction(Origin):
         """A queued SELECT applies to later queued commands at once, and to the client at EXEC."""
         connection = self.connection
         try:
-            offset = self.offset = self._front.dispatch_table.select(words[1])
+            target = self.target = self._front.dispatch_table.select(words[1])
         except RaftException:
             connection.deselect()
             raise
 
         def enter(_: object, __: object) -> Status:
-            connection.enter(offset)
+            connection.enter(target)
             return Status("OK")
 
         return command.as_read(enter)
@@ -377,7 +377,7 @@ def _steps_of(commands: list[tuple[BoundCommand, list[str]]], host: Host) -> int
     steps = 0
     for command, words in commands:
         spec = command.spec
-        context = inside(host, database_at(command.offset))
+        context = inside(host, database_of(command.target))
         if spec.price is not None and not spec.pages and spec.group != "geo":
             named = [spec.alias_of or spec.name, *words[1:]]
             steps += min(spec.price(context, named, None), COMMAND_STEPS_MAX)

@@ -23,7 +23,7 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import unwrapped
 from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._commands.spec import Source
-from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._keyspace import Keyspace
 from pyraft_fast._native._raw_text import decode_raw, has_raw
@@ -70,12 +70,12 @@ class Waiter(ParkedReply):
     )  # fmt: skip
 
     def __init__(
-        self, waits: Waits, command: BoundCommand, words: Words, offset: int, now: float
+        self, waits: Waits, command: BoundCommand, words: Words, target: int, now: float
     ) -> None:
-        super().__init__(words, offset)
+        super().__init__(words, target)
         self.waits = waits
         self.command = command
-        self.database = database_at(offset)
+        self.database = database_of(target)
         self.born = now
         self.keys: tuple[Any, ...] = ()
         self.otherwise: Any = None
@@ -196,9 +196,9 @@ class Waits:
         """Count the waiters whose first attempt has found nothing. Any thread may ask."""
         return sum(waiter.wait is not None for waiter in list(self.waiters))
 
-    def begin(self, command: BoundCommand, words: Words, offset: int) -> Future:
+    def begin(self, command: BoundCommand, words: Words, target: int) -> Future:
         """Run a command that may wait; the future gets its answer."""
-        waiter = Waiter(self, command, words, offset, self.loop.time())
+        waiter = Waiter(self, command, words, target, self.loop.time())
         self.waiters[waiter] = None
         self._queues.setdefault(waiter.database, {})  # watch this database from now on
         self._new.append(waiter)
@@ -328,17 +328,17 @@ class Waits:
         for words in () if words_of is None else words_of(waiter.cmd, decode_raw(value)):
             self._put_back(words, waiter.worker_offset)
 
-    def _put_back(self, words: Any, offset: int) -> None:
+    def _put_back(self, words: Any, target: int) -> None:
         """Write an element back. We have the only copy, so retry after any definite failure."""
-        call = Call(words, offset, Future(words))
-        call.future.add_serving_callback(lambda done: self._was_put_back(words, offset, done.value))
+        call = Call(words, target, Future(words))
+        call.future.add_serving_callback(lambda done: self._was_put_back(words, target, done.value))
         self._front.calls.write_last(call)
 
-    def _was_put_back(self, words: Words, offset: int, value: object) -> None:
+    def _was_put_back(self, words: Words, target: int, value: object) -> None:
         if isinstance(value, Moved) and self.put_back_elsewhere is not None:
-            self.put_back_elsewhere(words, offset)
+            self.put_back_elsewhere(words, target)
         elif isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
-            self.loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
+            self.loop.call_later(AGAIN_SECONDS, self._put_back, words, target)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
         """Queue a waiter under its keys, after its command has found nothing."""

@@ -12,14 +12,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
-from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH, Watch, WatchEntry, cost_of
+from pyraft_fast._commands.targets import NOWHERE, SYSTEM_TARGET, database_of
 from pyraft_fast._limits import WATCH_BYTES_MAX
 from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.dispatch.bound_command import NOWHERE
 from pyraft_fast._server.dispatch.table import nowhere
 from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast._server.writes.calls import INSIDE_BITS
@@ -52,7 +50,7 @@ class ClientWatches:
 
     def watch(self, client: Connection, keys: list[str]) -> None:
         """Propose a watch; the client is answered when it is applied. Raises RaftException."""
-        if client.offset == NOWHERE:
+        if client.target == NOWHERE:
             raise nowhere()
         known = self.by_client.get(client)
         nbytes = cost_of(keys) + (0 if known is None else known.nbytes)
@@ -61,10 +59,10 @@ class ClientWatches:
         proposer = self._front.proposer
         if known is None:
             known = self._new()
-        number = database_at(client.offset)
+        number = database_of(client.target)
         is_new = number not in known.databases
         words = [WATCH, list(known.watch), keys, is_new, *((number,) if number else ())]
-        proposer.write(client, words, SYSTEM_OFFSET)
+        proposer.write(client, words, SYSTEM_TARGET)
         databases = (*known.databases, number) if is_new else known.databases
         self.by_client[client] = WatchEntry(known.watch, nbytes, databases)
 
@@ -87,13 +85,13 @@ class ClientWatches:
             condition = []
         watched = watched or self._new()
         writes = [
-            [command.offset, *words] if command.offset else words
+            [command.target, *words] if command.target else words
             for command, words in transaction.commands
             if command.write
         ]
         databases = () if watched.databases == (0,) else watched.databases
         words = [EXEC, [*watched.watch, *condition], writes, *databases]
-        self._front.proposer.write(transaction, words, SYSTEM_OFFSET)
+        self._front.proposer.write(transaction, words, SYSTEM_TARGET)
         self._waiting[watched.watch] = transaction
         return watched.watch
 
@@ -116,7 +114,7 @@ class ClientWatches:
             and not (proposer.flow.is_full or self._front.gate.unavailable())
         ):
             words = [UNWATCH, list(map(list, sorted(unused)))]
-            proposer.write(Call(words, SYSTEM_OFFSET, Future(words)), words, SYSTEM_OFFSET)
+            proposer.write(Call(words, SYSTEM_TARGET, Future(words)), words, SYSTEM_TARGET)
 
     # The log
 
@@ -154,5 +152,5 @@ class ClientWatches:
     def _run(self, words: Words, position: int) -> object:
         """Run one write of the transaction. Its position seeds its random numbers."""
         self._shard.applier.position = position
-        offset, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
-        return self._shard.applier.run_inner(offset, words)
+        target, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
+        return self._shard.applier.run_inner(target, words)

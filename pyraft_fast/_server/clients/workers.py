@@ -69,9 +69,9 @@ class WorkerCall(Call):
     """One attempt of a worker. It gets a `future` only if the command blocks."""
 
     def __init__(
-        self, worker: WorkerConnection, number: int, words: list[Any], offset: int
+        self, worker: WorkerConnection, number: int, words: list[Any], target: int
     ) -> None:
-        Call.__init__(self, words, offset, NO_FUTURE)
+        Call.__init__(self, words, target, NO_FUTURE)
         self.worker = worker
         self.number = number
         self.is_remote = True
@@ -193,7 +193,7 @@ class WorkerConnection(Origin):
             if option is not None:
                 call.read_mode = self._front.read_queue.level(_level_of(option))
         else:
-            call.offset = option
+            call.target = option
             try:
                 words = objects.unpack(words)
             except CommandError as error:
@@ -201,7 +201,7 @@ class WorkerConnection(Origin):
                 return
         call.words = wrap(envelope, words) if envelope else words
         if self._front.monitors:
-            show_worker_call(self._front, call.offset, words)
+            show_worker_call(self._front, call.target, words)
         self._submit(call)
 
     # Answers

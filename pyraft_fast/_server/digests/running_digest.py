@@ -95,7 +95,7 @@ class Track:
         """The command to run in place of `command` inside this entry."""
         digested = command.digested
         if digested is None:
-            store = self._store.databases.at(command.offset)
+            store = self._store.databases.at(command.target)
             digested = command.digested = DigestedRow(
                 command, store.tracker, store.data, store.deadlines
             )

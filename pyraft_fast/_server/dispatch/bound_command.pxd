@@ -8,7 +8,7 @@ cdef class BoundCommand(Signature):
     cdef public object function
     cdef public dict failures
     cdef public CommandStats stats
-    cdef public long long offset
+    cdef public long long target
     cdef public Py_ssize_t read_count
     cdef public bint connection
     cdef public bint at_once

@@ -13,7 +13,6 @@ from pyraft_fast._commands.gate import Signature
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
 from pyraft_fast._commands.words import Words
-from pyraft_fast._limits import DATABASES_MAX
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._server.dispatch.command_stats import CommandStats
@@ -22,7 +21,6 @@ from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 logger = get_logger(__name__)
 
 UNLIMITED: Final = sys.maxsize
-NOWHERE: Final = -DATABASES_MAX  # the offset of a client with no database selected
 
 
 def fail(error: Exception, node: object, words: Words) -> None:
@@ -34,8 +32,8 @@ class BoundCommand(Signature):
     """A command as one node dispatches it: a spec, bound to a database by `DispatchTable`.
 
     At most one of `write`, `read` and `connection` is set. With none, the command runs locally.
-    `at_once` marks connection commands that need not wait for earlier ones. `offset` selects the
-    worker or, if negative, the database (`_commands.state.databases`).
+    `at_once` marks connection commands that need not wait for earlier ones. `target` names its
+    worker and its database (`_commands.targets`).
 
     For a write, `noop` gives the answer when nothing would change (see `reader`). `estimate_reply`
     estimates the reply size of calls with at least `estimate_least` words.
@@ -55,7 +53,7 @@ class BoundCommand(Signature):
         self.failures = failures
         # `DispatchTable` shares it among commands of the same name.
         self.stats = stats or CommandStats()
-        self.offset = 0
+        self.target = 0
         self.connection = self.at_once = False
         self.read_count = 1  # a transaction that runs as one read counts as all its commands
         self.is_built_in = False  # set for the log: it runs none of the program's code
@@ -94,7 +92,7 @@ class BoundCommand(Signature):
     def as_read(self, function: Callable[[Any, Any], Any]) -> BoundCommand:
         """A read that runs `function` under the name of this command."""
         command = BoundCommand(self.name, function, 1, UNLIMITED, self.failures, self.stats)
-        command.read, command.offset, command.spec = True, self.offset, self.spec
+        command.read, command.target, command.spec = True, self.target, self.spec
         command.has_subcommands, command.has_price = self.has_subcommands, self.has_price
         return command
 

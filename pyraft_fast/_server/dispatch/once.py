@@ -23,16 +23,16 @@ class CommandFinder(Protocol):
 
     waits: Any
 
-    def find_at(self, offset: int, name: object) -> BoundCommand | None:
+    def find_at(self, target: int, name: object) -> BoundCommand | None:
         """Look up the command of a new call."""
 
 
 def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) -> BoundCommand:
     """Wrap `whole`, the logged command of RAFT.ONCE, in the command that clients call."""
-    offset = whole.offset
+    target = whole.target
 
     def unwrap(words: Words) -> tuple[BoundCommand | None, Words]:
-        command = dispatch_table.find_at(offset, inner_name(words))
+        command = dispatch_table.find_at(target, inner_name(words))
         if (
             command is not None
             and command.name != ONCE
@@ -45,7 +45,7 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
         raise not_wrappable(name)
 
     def inside(words: Words) -> BoundCommand:
-        return dispatch_table.find_at(offset, inner_name(words)) or _like(whole, whole.function)
+        return dispatch_table.find_at(target, inner_name(words)) or _like(whole, whole.function)
 
     def may_wait(words: Words) -> bool:
         command = inside(words)
@@ -55,7 +55,7 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
         )
 
     def begin(node: object, words: Words) -> object:
-        return dispatch_table.waits.begin(waiting, words, offset)
+        return dispatch_table.waits.begin(waiting, words, target)
 
     def noop_reply(node: Context, words: Words) -> object:
         """Answer without the log if the wrapped command would only wait."""
@@ -76,7 +76,7 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
     whole.estimate_reply = estimate_reply
     whole.estimate_least = whole.least
     whole.unwrap = unwrap
-    whole.find_inner = partial(dispatch_table.find_at, offset)
+    whole.find_inner = partial(dispatch_table.find_at, target)
     whole.prepare = add_hash
     whole.runs_program = True  # most of the writes that it carries do
     waiting = _like(whole, whole.function)
@@ -90,7 +90,7 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
 
 def _like(command: BoundCommand, function: Callable[..., object]) -> BoundCommand:
     other = BoundCommand(command.name, function, command.least, command.most, command.failures)
-    other.offset = command.offset
+    other.target = command.target
     other.stats = command.stats
     other.spec = command.spec
     return other

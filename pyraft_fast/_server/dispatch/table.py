@@ -26,20 +26,21 @@ from pyraft_fast._commands.spec import (
     spec_for,
 )
 from pyraft_fast._commands.state import agreement
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.copies import copy_small
-from pyraft_fast._commands.state.databases import database_at, name_in
+from pyraft_fast._commands.state.databases import name_in
 from pyraft_fast._commands.state.handler_warnings import OTHER_DATABASE
 from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
 from pyraft_fast._commands.state.selection import within
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._commands.syntax import ANY, NO_KEYS
+from pyraft_fast._commands.targets import NOWHERE, SYSTEM_TARGET, database_of, target_of, worker_of
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.commands.entries import as_bound_at, as_replayed
 from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
 from pyraft_fast._native._raw_text import ValueFilter, decode_raw
-from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, BoundCommand, fail
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.once import wrap_once
 from pyraft_fast._server.host import Host
@@ -61,13 +62,13 @@ NameT = TypeVar("NameT")
 
 
 class DispatchTable:
-    """Cached commands by worker offset and name.
+    """Cached commands by target and name.
 
-    `known` serves clients, and prefers connection commands. `logged` serves the log at offset 0,
+    `known` serves clients, and prefers connection commands. `logged` serves the log at target 0,
     where a name must mean the same on every node (see `versions`).
 
-    Negative offsets select databases (`state.databases`). Built-in commands are bound once for
-    each database. So are handlers with `@callers_database`; a program's other commands use offset 0.
+    A target names a worker and a database. Built-in commands are bound once for each database.
+    So are handlers with `@callers_database`; a program's other commands use target 0.
     """
 
     def __init__(self, host: Host, versions: Versions, about_connections: Commands) -> None:
@@ -98,30 +99,30 @@ class DispatchTable:
         self._logged_inside: dict[tuple[int, str], BoundCommand] = {}
         self._watched: dict[int, Any] = {}
         self.version = 0  # grows with every change of a table
-        self.value_filter = ValueFilter(self._values_of, SYSTEM_OFFSET, EXEC)
+        self.value_filter = ValueFilter(self._values_of, SYSTEM_TARGET, EXEC)
         self.router = Router(host.store, host.command_gate, self._changed)
         host.store.agreed = self.agreed
         host.store.changes.on_switch = self._changed
-        for offset in host.worker_map:
-            self._watch(offset)
+        for worker_offset in host.worker_map:
+            self._watch(worker_offset)
 
     def select(self, word: str) -> int:
-        """Return the offset of database `word`. Raises RaftException if it is unavailable."""
-        return -self._host.store.databases.find(word)
+        """Return the target of database `word`. Raises RaftException if it is unavailable."""
+        return target_of(self._host.store.databases.find(word))
 
-    def known_at(self, offset: int) -> dict[str, BoundCommand]:
+    def known_at(self, target: int) -> dict[str, BoundCommand]:
         """The `known` cache of a database. Callers may keep it; it is never replaced."""
-        return self._inside.setdefault(offset, {}) if offset else self.known
+        return self._inside.setdefault(target, {}) if target else self.known
 
-    def find(self, name: str, offset: int = 0) -> BoundCommand | None:
+    def find(self, name: str, target: int = 0) -> BoundCommand | None:
         """Look up a client's command, ignoring case. Returns None if it is unknown."""
         version = self.version
         low = name.lower()
         command = self._connection.get(low)
         if command is None or (command.spec.gives_way and self._is_replaced(low)):
-            command = self.find_at(offset, name)
+            command = self.find_at(target, name)
         if command is not None and command.refusal is None:
-            self._cache(self.known_at(offset), name, command, version)
+            self._cache(self.known_at(target), name, command, version)
         return command
 
     def reset_stats(self) -> None:
@@ -141,16 +142,16 @@ class DispatchTable:
         spec = self._spec(0, name)
         return spec is not None and spec.source is not Source.BUILT_IN
 
-    def find_at(self, offset: int, name: object) -> BoundCommand | None:
+    def find_at(self, target: int, name: object) -> BoundCommand | None:
         """Look up a new call in one worker's table."""
         if not isinstance(name, str):
             return None
-        known = self._known.get(offset)
+        known = self._known.get(target)
         command = known.get(name) if known is not None else None
-        return command or self._resolve(offset, name)
+        return command or self._resolve(target, name)
 
-    def _resolve(self, offset: int, name: str) -> BoundCommand | None:
-        version, worker = self.version, max(0, offset)
+    def _resolve(self, target: int, name: str) -> BoundCommand | None:
+        version, worker = self.version, worker_of(target)
         spec = self._spec(worker, name)
         if spec is None:
             error = self._versions.elsewhere(worker, name)
@@ -171,13 +172,13 @@ class DispatchTable:
         spec = confined_for_calls(self.router, spec, worker)
         if (refusal := self._group_refusal(spec)) is not None:
             return self._refusing(spec.name, refusal)
-        if offset == NOWHERE and (spec.follows_select or not spec.local):
+        if target == NOWHERE and (spec.follows_select or not spec.local):
             return self._refusing(name, nowhere())
         is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
-        if is_unstated and not spec.is_wrapper and NOWHERE < offset < 0:
-            self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, -offset)
-        command = self._for_calls(spec, offset if spec.follows_select else worker)
-        self._cache(self._known.setdefault(offset, {}), name, command, version)
+        if is_unstated and not spec.is_wrapper and target != NOWHERE and database_of(target):
+            self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, database_of(target))
+        command = self._for_calls(spec, target if spec.follows_select else worker)
+        self._cache(self._known.setdefault(target, {}), name, command, version)
         return command
 
     def _group_refusal(self, spec: CommandSpec) -> RaftException | None:
@@ -188,27 +189,27 @@ class DispatchTable:
             return no_keys(spec.name)
         return self._versions.need(GROUPED_HANDLERS, spec.name)
 
-    def _for_calls(self, spec: CommandSpec, offset: int) -> BoundCommand:
+    def _for_calls(self, spec: CommandSpec, target: int) -> BoundCommand:
         """The command for new calls. A write's function runs only if another handler calls it."""
         run = spec.function
         if spec.logged:
-            run = self._inside_of(offset, self._writing(spec, offset))
+            run = self._inside_of(target, self._writing(spec, target))
         elif not spec.local:
-            run = self._host.store.changes.observed_read(spec, self._reading(spec, run, offset))
-            run = self._bind(spec, offset, run, writes=False)
+            run = self._host.store.changes.observed_read(spec, self._reading(spec, run, target))
+            run = self._bind(spec, target, run, writes=False)
         else:
-            run = self._inside_of(offset, self._reading(spec, run, offset))
+            run = self._inside_of(target, self._reading(spec, run, target))
         command = self._new_command(spec, _with_text(spec, run))
-        command.offset, command.route = offset, self.router.route_of(spec)
+        command.target, command.route = target, self.router.route_of(spec)
         if spec.is_long is not None:
-            command.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
+            command.is_long = partial(spec.is_long, self._host.store.databases.at(target))
         if spec.logged:
             if spec.idle is not None:
                 idle = partial(_on_copy, spec.idle) if spec.source is Source.HANDLER else spec.idle
-                idle = self._reading(spec, idle, offset)
-                command.noop = self._bind(spec, offset, _with_text(spec, idle), writes=False)
+                idle = self._reading(spec, idle, target)
+                command.noop = self._bind(spec, target, _with_text(spec, idle), writes=False)
             if spec.weigh is not None:
-                command.estimate_reply = self._inside_of(offset, spec.weigh)
+                command.estimate_reply = self._inside_of(target, spec.weigh)
             command.noop_if, command.noop_least = spec.idle_if, spec.idle_least
             command.estimate_least, command.prepare = spec.weigh_least, spec.prepare
             if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
@@ -225,57 +226,59 @@ class DispatchTable:
         if error is not None:
             raise error
 
-    def find_logged(self, offset: int, name: object) -> BoundCommand | None:
+    def find_logged(self, target: int, name: object) -> BoundCommand | None:
         """Look up a command from the log. Returns None if this node lacks it."""
         if not isinstance(name, str):
             return None
-        if offset and (known := self._logged_inside.get((offset, name))) is not None:
+        if target and (known := self._logged_inside.get((target, name))) is not None:
             return known
         version = self.version
-        spec = self._logged_spec(max(0, offset), name)
+        spec = self._logged_spec(worker_of(target), name)
         if spec is None:
             return None
-        spec = as_replayed(spec, self._host.store.level, offset, name)
+        spec = as_replayed(spec, self._host.store.level, target, name)
         if spec.source is Source.HANDLER and (
             refusal := self._host.store.databases.repairs.refusal(spec.name)
         ):
             return self._refusing(name, refusal)
-        spec = confined_for_log(self.router, spec, max(0, offset))
+        spec = confined_for_log(self.router, spec, worker_of(target))
         # Digests include the name that is shown.
-        shown = name_in(name.lower(), database_at(offset)) if offset < 0 else spec.name
+        shown = name_in(name.lower(), database_of(target)) if database_of(target) else spec.name
         has_database = (
             spec.source is Source.BUILT_IN or spec.in_callers_database or spec.follows_select
         )
         # Its EXEC has commands, which are observed.
-        if offset == SYSTEM_OFFSET or (offset < 0 and not has_database):
+        if target == SYSTEM_TARGET or (database_of(target) and not has_database):
             run = self._checked(shown, spec, spec.function)
             if is_data_handler(spec) and self._host.store.level >= GROUPED_HANDLERS:
                 run = slot_checked(self.router, spec, run, writes=True)
         else:
-            run = self._checked(shown, spec, self._writing(spec, offset))
+            run = self._checked(shown, spec, self._writing(spec, target))
             run = self._bind(
-                spec, offset, self._host.store.changes.observed(spec, run), writes=True
+                spec, target, self._host.store.changes.observed(spec, run), writes=True
             )
         command = BoundCommand(shown, _with_text(spec, run), 1, UNLIMITED, self.failures)
-        command.spec, command.write, command.offset = spec, True, min(0, offset)
+        command.spec, command.write, command.target = spec, True, target_of(database_of(target))
         command.is_built_in = spec.source is Source.BUILT_IN
-        self._count(command, name.lower() if offset < 0 else shown)
-        if offset < 0 or (offset == SYSTEM_OFFSET and name in (WATCH, EXEC)):
-            self._cache(self._logged_inside, (offset, name), command, version)
-        elif not offset:
+        self._count(command, name.lower() if database_of(target) else shown)
+        if database_of(target) or (target == SYSTEM_TARGET and name in (WATCH, EXEC)):
+            self._cache(self._logged_inside, (target, name), command, version)
+        elif not target:
             self._cache(self.logged, name, command, version)
         return command
 
-    def _logged_spec(self, offset: int, name: str) -> CommandSpec | None:
+    def _logged_spec(self, worker_offset: int, name: str) -> CommandSpec | None:
         """The meaning of a name at this point of the log."""
-        spec = self._spec(offset, name)
-        if self._versions.is_computed(offset, name):  # it runs none of the program's code
-            shown = name.lower() if offset else unpinned(name.lower())
+        spec = self._spec(worker_offset, name)
+        if self._versions.is_computed(worker_offset, name):  # it runs none of the program's code
+            shown = name.lower() if worker_offset else unpinned(name.lower())
             return CommandSpec(
                 shown, self.computed, WRITE, source=Source.BUILT_IN, applied=self.computed
             )
-        function = self._versions.logged(offset, name, None if spec is None else spec.function)
-        if offset == SYSTEM_OFFSET:
+        function = self._versions.logged(
+            worker_offset, name, None if spec is None else spec.function
+        )
+        if worker_offset == SYSTEM_TARGET:
             function = slot_checked_entry(self.router, name, function)
             return function and CommandSpec(name.lower(), function, WRITE, source=Source.BUILT_IN)
         if function is None:
@@ -284,23 +287,23 @@ class DispatchTable:
             return spec
         return spec_for(unpinned(name.lower()), function, WRITE, 0, ANY)
 
-    def _bind(self, spec: CommandSpec, offset: int, run: Handler, writes: bool) -> Handler:
+    def _bind(self, spec: CommandSpec, target: int, run: Handler, writes: bool) -> Handler:
         """Make `run`, which stands for a command, check its slot and work in its database."""
-        return self._inside_of(offset, slot_checked(self.router, spec, run, writes))
+        return self._inside_of(target, slot_checked(self.router, spec, run, writes))
 
-    def _inside_of(self, offset: int, run: Handler) -> Handler:
-        return within(run, database_at(offset)) if offset < 0 else run
+    def _inside_of(self, target: int, run: Handler) -> Handler:
+        return within(run, database_of(target)) if database_of(target) else run
 
-    def _spec(self, offset: int, name: str) -> CommandSpec | None:
-        worker = self._watch(offset)
+    def _spec(self, worker_offset: int, name: str) -> CommandSpec | None:
+        worker = self._watch(worker_offset)
         found: CommandSpec | None = None if worker is None else worker.table.resolve(name)
         return found
 
-    def _watch(self, offset: int) -> Any:
-        """Return the worker at `offset`, and subscribe to changes of its table."""
-        worker: Any = self._host.worker_map.get(offset)
-        if worker is not None and self._watched.get(offset) is not worker:
-            self._watched[offset] = worker
+    def _watch(self, worker_offset: int) -> Any:
+        """Return the worker at `worker_offset`, and subscribe to changes of its table."""
+        worker: Any = self._host.worker_map.get(worker_offset)
+        if worker is not None and self._watched.get(worker_offset) is not worker:
+            self._watched[worker_offset] = worker
             worker.watch(self._changed)
             worker.watch(self._versions.changed)
             self._versions.changed()
@@ -330,11 +333,11 @@ class DispatchTable:
             whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures
         )
         command.whole, command.stats, command.spec = whole, whole.stats, whole.spec
-        command.offset, command.waits_if = whole.offset, waits_if
+        command.target, command.waits_if = whole.target, waits_if
         return command
 
     def _wait(self, whole: BoundCommand, node: object, words: Words) -> object:
-        return self.waits.begin(whole, words, whole.offset)
+        return self.waits.begin(whole, words, whole.target)
 
     def _count(self, command: BoundCommand, name: str) -> None:
         """Share one `CommandStats` among all commands of a handler."""
@@ -346,29 +349,29 @@ class DispatchTable:
         command.refusal = error
         return command
 
-    def _reading(self, spec: CommandSpec, function: Handler, offset: int) -> Handler:
+    def _reading(self, spec: CommandSpec, function: Handler, target: int) -> Handler:
         """Wrap a program's read to catch changes to the data. Tests check the built-in ones."""
         store = self._host.store
         if spec.source is Source.BUILT_IN:
             return function
         name = spec.name if spec.source is Source.HANDLER else None
-        if offset < 0:
-            selected = store.databases.at(offset)
+        if database_of(target):
+            selected = store.databases.at(target)
             if spec.in_callers_database:
                 function = in_database(function, self._host, selected)
             function = ReadHandler(function, selected.tracker, selected.data, copy_small, name).call
         guarded = ReadHandler(function, store.tracker, store.data, copy_small, name)
         return self.wrap_read(guarded.call)
 
-    def _writing(self, spec: CommandSpec, offset: int) -> Handler:
+    def _writing(self, spec: CommandSpec, target: int) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
         if spec.applied is not None:
             return spec.applied
         if spec.source is not Source.HANDLER:
             return spec.function
         store, function = self._host.store, spec.function
-        if offset < 0:
-            selected = store.databases.at(offset)
+        if database_of(target):
+            selected = store.databases.at(target)
             if spec.in_callers_database:
                 function = in_database(function, self._host, selected)
             function = writing(function, selected, spec.name)

@@ -13,6 +13,7 @@ from typing import Final
 
 from pyraft_fast._commands.data.eviction import EVICT, Policy
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.targets import target_of
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._memory import Uses
 from pyraft_fast._server.dispatch.origin import Origin
@@ -67,7 +68,9 @@ class Evictor:
         for store, chosen in policy.choose(self._store, count, samples, uses, self._rng).items():
             keys = _bounded(chosen)
             try:
-                self._proposer.write(removal, [EVICT, policy.which, *keys], offset_of(store))
+                self._proposer.write(
+                    removal, [EVICT, policy.which, *keys], target_of(int(store.number))
+                )
                 named += len(keys)
             except CommandError:  # a key that cannot be logged; the next round picks others
                 continue
@@ -77,11 +80,6 @@ class Evictor:
     def _ended(self, named: int, then: Callable[[], None]) -> None:
         self.under_way -= named
         then()
-
-
-def offset_of(store: Store) -> int:
-    """The worker offset that addresses a numbered database in the log."""
-    return -store.number if isinstance(store.number, int) else 0
 
 
 def _bounded(keys: list[str]) -> list[str]:

@@ -84,7 +84,7 @@ class RemoteEngine(Protocol):
     status: dict[str, Any]  # some of its INFO fields
     lines: WorkerLines
 
-    def submit(self, words: Words, offset: int, blocks: bool) -> Future: ...
+    def submit(self, words: Words, target: int, blocks: bool) -> Future: ...
     def catch_up(self) -> Future: ...
     def read(self, name: str, function: Callable[[], object]) -> PendingRead: ...
     def cluster(self) -> int: ...
@@ -477,7 +477,7 @@ class Engine:
 
     # Commands of this process
 
-    def submit(self, words: Words, offset: int = 0, blocks: bool = False) -> Future:
+    def submit(self, words: Words, target: int = 0, blocks: bool = False) -> Future:
         """Run a command. The future gets its reply or its error.
 
         Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
@@ -485,12 +485,12 @@ class Engine:
         """
         is_list = isinstance(words, list)  # the other tests are slow
         if not is_list and (not isinstance(words, Iterable) or isinstance(words, (str, bytes))):
-            future = Future(words, offset)
+            future = Future(words, target)
             future.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
             return future
         if self.remote is not None and (remote := self.elsewhere()) is not None:
-            return remote.submit(words, offset, blocks)
-        return self.submit_here(words, offset)
+            return remote.submit(words, target, blocks)
+        return self.submit_here(words, target)
 
     def in_handler(self) -> bool:
         """Whether this thread is running a command."""
@@ -526,11 +526,11 @@ class Engine:
         caught_up.add_serving_callback(submit)
         return future
 
-    def submit_here(self, words: Words, offset: int, level: ReadLevel | None = None) -> Future:
+    def submit_here(self, words: Words, target: int, level: ReadLevel | None = None) -> Future:
         """`submit` in this process, even if `remote` is set."""
-        future = Future(words, offset)
+        future = Future(words, target)
         try:
-            call = Call(copy_command(words), offset, future)
+            call = Call(copy_command(words), target, future)
         except Exception as error:
             future.set(CommandError(f"the words cannot be copied: {type(error).__name__}: {error}"))
             return future
@@ -550,7 +550,7 @@ class Engine:
             service is not None and self._loop is not None and service.shard.proposer.is_delegated
         )
         # A write does not overtake calls that the serving thread has yet to see.
-        if service and is_delegated and not (offset or self._calls) and service.send_direct(call):
+        if service and is_delegated and not (target or self._calls) and service.send_direct(call):
             return future
         if len(self._calls) >= CALLS_MAX:
             call.finish(too_many_calls())
@@ -569,7 +569,7 @@ class Engine:
 
     def _submit_inside(self, service: NodeService, call: Call) -> None:
         command: Any = (
-            service.shard.dispatch_table.find_at(call.offset, call.words[0]) if call.words else None
+            service.shard.dispatch_table.find_at(call.target, call.words[0]) if call.words else None
         )
         verdict = service.front.gate.admit(
             HANDLER, None if command is None else command.whole, call.words

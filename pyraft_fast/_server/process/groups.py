@@ -193,10 +193,10 @@ class GroupReplica(Replica):
     def propose(self, words: Words) -> Future:
         return self._service.propose(words)
 
-    def write(self, words: Words, offset: int) -> Future:
+    def write(self, words: Words, target: int) -> Future:
         call, command = (
-            Call(words, offset, Future(words)),
-            self._shard.dispatch_table.find_at(offset, words[0]),
+            Call(words, target, Future(words)),
+            self._shard.dispatch_table.find_at(target, words[0]),
         )
         if command is None or not command.write:
             raise unknown_command(words)

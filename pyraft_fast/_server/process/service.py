@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.admin import shared_settings
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._development import is_stopping_all
@@ -338,10 +338,10 @@ class NodeService:
 
     def propose(self, words: Words) -> Future:
         """Propose a system command."""
-        call = Call(words, SYSTEM_OFFSET, Future(words))
+        call = Call(words, SYSTEM_TARGET, Future(words))
         command = BoundCommand(words[0], fail, 1, UNLIMITED, {})
         command.write = True
-        command.offset = SYSTEM_OFFSET
+        command.target = SYSTEM_TARGET
         command.refusal = self.front.gate.unavailable()
         self.front.calls.resume(call, command)
         return call.future

@@ -69,9 +69,9 @@ class RemoteNode:
 
     # From any thread
 
-    def submit(self, words: Words, offset: int, blocks: bool) -> Future:
+    def submit(self, words: Words, target: int, blocks: bool) -> Future:
         """See `Engine.submit`."""
-        return self._sender.request([*words], offset, blocks)
+        return self._sender.request([*words], target, blocks)
 
     def catch_up(self) -> Future:
         """See `Engine.catch_up`."""

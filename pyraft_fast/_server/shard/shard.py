@@ -16,7 +16,8 @@ from typing import Protocol
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, LEVEL_MIN, SYSTEM_OFFSET
+from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, LEVEL_MIN
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
@@ -250,7 +251,7 @@ class Shard:
         if self._host.store.level < LEVEL_MIN or is_urgent:
             self.link.propose_control(words)
         else:
-            self.proposer.write_ahead(words, SYSTEM_OFFSET)
+            self.proposer.write_ahead(words, SYSTEM_TARGET)
 
     def _agreed(self) -> None:
         self.clocks.agreed()

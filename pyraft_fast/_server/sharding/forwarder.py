@@ -94,19 +94,19 @@ class Forwarder:
                 return True
         return False
 
-    def put_back(self, words: Words, offset: int) -> None:
+    def put_back(self, words: Words, target: int) -> None:
         """Return an element whose client has left, although its slot has moved since the pop."""
         self._writes += 1
-        self._replica.spawn(self._write(words, offset))
+        self._replica.spawn(self._write(words, target))
 
-    async def _write(self, words: Words, offset: int) -> None:
+    async def _write(self, words: Words, target: int) -> None:
         router = self._replica.router
         slot = router.slot_of_write(words)
         try:
             while not self._replica.is_stopped:
                 try:
                     group = router.topology.owners[slot]
-                    await self._links.call(group, "write", packb(words), offset)
+                    await self._links.call(group, "write", packb(words), target)
                 except SURELY_NOT:
                     await asyncio.sleep(RETRY_SECONDS)
                 else:

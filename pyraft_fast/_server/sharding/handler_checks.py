@@ -17,8 +17,8 @@ UsableHandlers = dict[str, Meaning | None]
 def own_handlers(replica: Replica) -> dict[str, CommandSpec]:
     """The reads and writes of this node's program."""
     return {
-        key_of(offset, spec.name): spec
-        for offset, worker in list(replica.host.worker_map.items())
+        key_of(worker_offset, spec.name): spec
+        for worker_offset, worker in list(replica.host.worker_map.items())
         for spec in worker.table.own_specs()
         if is_data_handler(spec)
     }

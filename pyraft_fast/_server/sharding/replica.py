@@ -56,7 +56,7 @@ class Replica(ABC):
         """Write an entry of the system's own. The future has its result once it is applied here."""
 
     @abstractmethod
-    def write(self, words: Words, offset: int) -> Future:
+    def write(self, words: Words, target: int) -> Future:
         """Write a command that was admitted before."""
 
     @abstractmethod

@@ -61,8 +61,8 @@ class GroupRequest:
     async def do_publish(self, sender: str, serial: int, messages: bytes) -> None:
         await self._replica.log(PUBLISH, sender, serial, messages)
 
-    async def do_write(self, words: bytes, offset: int) -> None:
-        await self._replica.write(unpackb(words), offset)
+    async def do_write(self, words: bytes, target: int) -> None:
+        await self._replica.write(unpackb(words), target)
 
     # For the other groups on this host
 

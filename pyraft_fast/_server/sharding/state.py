@@ -15,7 +15,7 @@ from pyraft_fast._server.sharding.slots import NONE, Slots
 
 STORE: Final = "cluster:groups"  # no machine has such a name
 KEY: Final = "state"
-ENTRY: Final = "groups"  # the name of our entries at `agreement.SYSTEM_OFFSET`
+ENTRY: Final = "groups"  # the name of our entries at `SYSTEM_TARGET`
 FIRST: Final = 0  # the group that keeps the directory, and orders changes to shared state
 QUEUED, COPYING, FROZEN = "queued", "copying", "frozen"  # the phases of a move
 SUCCESS, FAILED, CANCELLED = "success", "failed", "cancelled"  # and how it can end

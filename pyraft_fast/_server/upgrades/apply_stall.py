@@ -23,8 +23,9 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
+from pyraft_fast._commands.state.agreement import Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
+from pyraft_fast._commands.targets import SYSTEM_TARGET, worker_of
 from pyraft_fast._development import ACCEPT_ADVICE, PUT_BACK_ADVICE, is_under_dev
 from pyraft_fast._native import _entry
 from pyraft_fast._server.state import ShardState
@@ -48,15 +49,15 @@ def dev_advice(can_go_on: bool) -> str:
 
 def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Meaning]) -> None:
     """Raise CannotApply if an entry has one of the commands that only other nodes can run."""
-    for offset, words in _entry.decode_record(record):
-        if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):
-            # Outside database 0, a write has its offset before its name.
+    for target, words in _entry.decode_record(record):
+        if (target, words[0]) == (SYSTEM_TARGET, EXEC):
+            # Outside database 0, a write has its target before its name.
             names = [write[1] if isinstance(write[0], int) else write[0] for write in words[2]]
             keys = [key_of(0, str(name).lower()) for name in names]
         elif is_wrapped(words):
             keys = [key_of(0, str(inner_name(words)).lower())]
         else:
-            keys = [key_of(max(0, offset), str(words[0]).lower())]
+            keys = [key_of(worker_of(target), str(words[0]).lower())]
         for key in keys:
             if key in foreign:
                 raise lacking(index, key, foreign[key])

@@ -115,10 +115,10 @@ class Functions:
         A removed handler is no longer offered, but can still run log entries.
         """
         offers: dict[str, tuple[Meaning, ...]] = {}
-        for offset, worker in list(self._worker_map.items()):
+        for worker_offset, worker in list(self._worker_map.items()):
             for spec in worker.table.own_specs():
                 if spec.logged:
-                    key = key_of(offset, spec.name)
+                    key = key_of(worker_offset, spec.name)
                     offers[key] = self._take(key, spec)
         return offers
 

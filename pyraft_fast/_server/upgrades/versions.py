@@ -35,7 +35,6 @@ from pyraft_fast._commands.state.agreement import (
     LEVEL,
     LEVEL_MIN,
     NEEDS_RELEASE,
-    SYSTEM_OFFSET,
     Agreement,
     Lacking,
     Meaning,
@@ -52,6 +51,7 @@ from pyraft_fast._commands.state.rules import RANDOM_SEEDS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.ttl_pause import EXTEND, do_extend
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
     MIGRATE,
@@ -548,11 +548,11 @@ class Versions:
 
     # What a command means
 
-    def dispatch(self, offset: int, name: str, function: Function) -> Function | RaftException:
+    def dispatch(self, target: int, name: str, function: Function) -> Function | RaftException:
         """The function that the log will run for a new write, or the error that refuses it."""
         self.refresh()  # first, so that a new agreement precedes this command in the log
         agreement = self.host.store.agreement
-        key = key_of(offset, name)
+        key = key_of(target, name)
         if key not in self.mine.offers:
             return self.need(level_of(name), name) or function
         if agreement.level < LEVEL_MIN:
@@ -576,12 +576,12 @@ class Versions:
         active = Meaning(self.machines.active_version(key), 0, True)
         return self.machines.refusal(key) or self._functions.find(key, active) or newest
 
-    def is_computed(self, offset: int, name: str) -> bool:
+    def is_computed(self, target: int, name: str) -> bool:
         """Whether a logged command stands for a result in its entry's header."""
         agreement, key = self.host.store.agreement, unpinned(name.lower())
-        if offset == SYSTEM_OFFSET:
+        if target == SYSTEM_TARGET:
             return name == COMPUTED_STEP
-        return offset <= 0 and key not in agreement.commands and is_programs(agreement, key)
+        return target <= 0 and key not in agreement.commands and is_programs(agreement, key)
 
     def need(self, level: int, name: str) -> RaftException | None:
         """Propose the level that a command needs, or return why that is not possible yet."""
@@ -605,25 +605,25 @@ class Versions:
         counted, silent = self._counted()
         return [*silent, *(nid for nid, program in counted.items() if key not in program.offers)]
 
-    def elsewhere(self, offset: int, name: str) -> RaftException | None:
+    def elsewhere(self, target: int, name: str) -> RaftException | None:
         """The error for a name that this node does not have, if others do."""
         self.refresh()
-        key = key_of(offset, name.lower())
+        key = key_of(target, name.lower())
         counted, _ = self._counted()
         if any(key in program.offers for program in counted.values()):
             return refusal(name.lower(), self._without(key))
         return None
 
-    def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
+    def logged(self, target: int, name: str, own: Function | None) -> Function | None:
         """The function for a logged command, or None if this node lacks it.
 
         `own` is the function in the handler table.
         """
         agreement = self.host.store.agreement
-        if offset == SYSTEM_OFFSET:
+        if target == SYSTEM_TARGET:
             return self._step(name) if name.startswith(MIGRATE) else SYSTEM.get(name)
         low = name.lower()
-        key = key_of(offset, low)
+        key = key_of(target, low)
         meaning = agreement.commands.get(key)
         if isinstance(meaning, Meaning):
             self.used[key] = meaning.version

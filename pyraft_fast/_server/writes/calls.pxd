@@ -18,5 +18,5 @@ cdef class CallTally:
     cdef public bint has_watched_call, changes_meaning
 
     cdef clear_tally(self)
-    cdef tally(self, long long offset, words, dict codes, dict calls, position)
+    cdef tally(self, long long target, words, dict codes, dict calls, position)
     cdef _count(self, long long code, words, wrapped, dict calls, position)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
-from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.agreement import AGREE, unpinned
 from pyraft_fast._commands.state.watches import EXEC
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 
 INSIDE_BITS: Final = 40  # the place within an EXEC is stored above these bits of a position
@@ -40,18 +41,18 @@ class CallTally:
         self.changes_meaning = False  # a command may change what the calls behind it do
 
     def tally(
-        self, offset: int, words: Any, codes: dict[str, int], calls: Calls | None, position: int
+        self, target: int, words: Any, codes: dict[str, int], calls: Calls | None, position: int
     ) -> None:
         """Count one command. `codes` has the writes that this program knows.
 
         Whatever the stage has to run is added to `calls`, if that is given.
         """
         name = words[0]
-        code = None if offset else codes.get(name)
+        code = None if target else codes.get(name)
         if code is not None:
             self._count(code, words, None, calls, position)
-        elif offset != SYSTEM_OFFSET:
-            if offset <= 0 and "." in name:
+        elif target != SYSTEM_TARGET:
+            if target <= 0 and "." in name:
                 wrapped = None
                 if is_wrapped(words):
                     wrapped = words
@@ -63,8 +64,8 @@ class CallTally:
         elif name == EXEC:
             before = self.calls
             for number, write in enumerate(words[2], 1):
-                offset, write = (write[0], write[1:]) if isinstance(write[0], int) else (0, write)
-                self.tally(offset, write, codes, calls, position | number << INSIDE_BITS)
+                target, write = (write[0], write[1:]) if isinstance(write[0], int) else (0, write)
+                self.tally(target, write, codes, calls, position | number << INSIDE_BITS)
             self.has_watched_call |= self.calls > before
         elif name == AGREE or name.startswith(MIGRATE):
             self.code, self.changes_meaning = self.code or 1, True

@@ -47,8 +47,8 @@ cdef class Proposer:
     cdef unsigned long long _staged_number
     cdef unsigned long long _returned_number
 
-    cpdef write(self, Origin origin, words, long long offset)
-    cdef _note_calls(self, OpenBatch batch, offset, words)
+    cpdef write(self, Origin origin, words, long long target)
+    cdef _note_calls(self, OpenBatch batch, target, words)
     cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
     @cython.locals(most=Py_ssize_t, is_long=cython.bint)
     cdef _close_full(self, OpenBatch batch)

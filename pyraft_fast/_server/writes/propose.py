@@ -26,7 +26,7 @@ from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
 from pyraft_fast._commands.machine_call import trace_of
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import (
     ANSWER_SECONDS_MAX,
@@ -132,16 +132,16 @@ class Proposer:
 
     # Adding commands
 
-    def write(self, origin: Origin, words: Words, offset: int) -> None:
+    def write(self, origin: Origin, words: Words, target: int) -> None:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
         if origin.noop_writes:
             self.propose_queued(origin)
         batch = self._open_for_writes()
-        self._grown_to(batch, add_command(batch.commands, words, offset))
+        self._grown_to(batch, add_command(batch.commands, words, target))
         self._enter(origin, batch, 1)
         batch.ops.append(origin)
         if self._codes:
-            self._note_calls(batch, offset, words)
+            self._note_calls(batch, target, words)
         self._close_full(batch)
 
     def _open_for_writes(self) -> OpenBatch:
@@ -149,7 +149,7 @@ class Proposer:
         if self.is_out_of_memory and self._marked_serial != self.serial:
             self._marked_serial = self.serial
             nobody = Origin()
-            self._grown_to(batch, add_command(batch.commands, [MEMORY_IS_FULL], SYSTEM_OFFSET))
+            self._grown_to(batch, add_command(batch.commands, [MEMORY_IS_FULL], SYSTEM_TARGET))
             self._enter(nobody, batch, 1)
             batch.ops.append(nobody)
         return batch
@@ -163,11 +163,11 @@ class Proposer:
         origins = [op for op in self.open.ops if isinstance(op, Origin)]
         return len(origins) == len(self.open.commands)
 
-    def _note_calls(self, batch: OpenBatch, offset: int, words: Words) -> None:
+    def _note_calls(self, batch: OpenBatch, target: int, words: Words) -> None:
         """Record what a command needs from the stage."""
         name = words[0]
-        if "." in name or offset == SYSTEM_OFFSET:
-            batch.tally(offset, words, self._codes, None, 0)
+        if "." in name or target == SYSTEM_TARGET:
+            batch.tally(target, words, self._codes, None, 0)
             if batch.has_watched_call:
                 batch.calls += BATCH_CALLS_MAX  # a watched call has to end its batch
             traceparent = trace_of(words)
@@ -237,7 +237,7 @@ class Proposer:
             if command.write:
                 batch.ops.append(origin)
                 if self._codes:
-                    self._note_calls(batch, command.offset, words)
+                    self._note_calls(batch, command.target, words)
             else:
                 batch.ops.append(piggybacked_read(origin, command, words))
                 sender.count_piggybacks(1)
@@ -252,19 +252,19 @@ class Proposer:
         try:
             for command, words in commands:
                 if command.write:
-                    nbytes = add_command(batch.commands, words, command.offset)
+                    nbytes = add_command(batch.commands, words, command.target)
         except BaseException:
             batch.commands.truncate(count, batch.nbytes)
             raise
         self._grown_to(batch, nbytes)
 
-    def write_ahead(self, words: Words, offset: int) -> None:
+    def write_ahead(self, words: Words, target: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
         batch = OpenBatch(self._time())
         origin = Origin()
-        batch.nbytes = batch.commands.add(words, offset)
+        batch.nbytes = batch.commands.add(words, target)
         if self._codes:
-            self._note_calls(batch, offset, words)
+            self._note_calls(batch, target, words)
         batch.ops.append(origin)
         origin.expect(1)
         self._unsent.append(batch)
@@ -290,7 +290,7 @@ class Proposer:
                     break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:
-                    self.write(origin, words, command.offset)
+                    self.write(origin, words, command.target)
                     self._counts_from(batch, origin, group)
                     reads.popleft()
                     continue

@@ -10,9 +10,10 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
-from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, SYSTEM_OFFSET
+from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES
 from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader
 from pyraft_fast._commands.state.watches import EXEC
+from pyraft_fast._commands.targets import SYSTEM_TARGET, database_of
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._native._entry import (
     HEADER_SIZE,
@@ -54,8 +55,8 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     past = timeline.open_history(args.folder, args.nid)
     arguments = Arguments(timeline.open_history(args.folder, args.nid))  # it reads ahead
     for entry in _effective(past, args.since):
-        for offset, logged in decode_record(entry.record):
-            for place, words in _unwrapped(offset, logged):
+        for target, logged in decode_record(entry.record):
+            for place, words in _unwrapped(target, logged):
                 texts = _texts(place, words, arguments)
                 if args.grep is None or args.grep.search(" ".join(texts)):
                     put_out((_as_json if args.json else _as_text)(entry, place, texts) + "\n")
@@ -127,24 +128,24 @@ def _is_void(results: ResultHeader, head: Header, void: set[bytes]) -> bool:
     return results.term != head.term or results.base in void or not is_timely
 
 
-def _unwrapped(offset: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:
-    """The commands as clients sent them, each with its offset."""
-    if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):
-        yield offset, words[:1]
+def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:
+    """The commands as clients sent them, each with its target."""
+    if (target, words[0]) == (SYSTEM_TARGET, EXEC):
+        yield target, words[:1]
         for write in words[2]:
-            has_offset = isinstance(write[0], int)
-            yield from _unwrapped(write[0] if has_offset else 0, write[has_offset:])
-    elif offset == SYSTEM_OFFSET and words[0] in (COMPUTED, PART):
+            has_target = isinstance(write[0], int)
+            yield from _unwrapped(write[0] if has_target else 0, write[has_target:])
+    elif target == SYSTEM_TARGET and words[0] in (COMPUTED, PART):
         return  # the results of the calls to machines that follow
     elif is_wrapped(words):
-        yield offset, inner_command(words)
+        yield target, inner_command(words)
     else:
-        yield offset, words
+        yield target, words
 
 
-def _texts(offset: int, words: list[Any], arguments: Arguments) -> list[str]:
+def _texts(target: int, words: list[Any], arguments: Arguments) -> list[str]:
     """A command's words as text, without passwords and their hashes."""
-    if offset == SYSTEM_OFFSET:  # the further arguments are internal, and may hold users
+    if target == SYSTEM_TARGET:  # the further arguments are internal, and may hold users
         subject = [word for word in words[1:2] if isinstance(word, str)]
         return ["agree"] if words[0] in AGREEMENT_ENTRIES else [*words[0].split(), *subject]
     texts = without_secrets([_decoded(word) for word in arguments.shown(words)])
@@ -164,27 +165,27 @@ def _escaped(text: str) -> str:
     return quoted(text) if re.search("[\udc80-\udcff]", text) else shown_word(text)
 
 
-def _as_text(entry: timeline.TimedEntry, offset: int, texts: list[str]) -> str:
+def _as_text(entry: timeline.TimedEntry, target: int, texts: list[str]) -> str:
     shown = [
         _escaped(text[:CHARACTERS_SHOWN]) + "..." * (len(text) > CHARACTERS_SHOWN)
         for text in texts[:WORDS_SHOWN]
     ]
     if len(texts) > WORDS_SHOWN:
         shown.append(f"({len(texts) - WORDS_SHOWN} more)")
-    if offset:
-        other = f"db {-offset}" if offset < 0 else f"worker {offset}"
-        shown.insert(0, f"[{'system' if offset == SYSTEM_OFFSET else other}]")
+    if target:
+        other = f"db {database_of(target)}" if database_of(target) else f"worker {target}"
+        shown.insert(0, f"[{'system' if target == SYSTEM_TARGET else other}]")
     if not entry.is_committed:
         shown.append(" (not known to be committed)")
     return f"{entry.head.index}  {timeline.shown_time(entry.wall_ms)}  {' '.join(shown)}"
 
 
-def _as_json(entry: timeline.TimedEntry, offset: int, texts: list[str]) -> str:
+def _as_json(entry: timeline.TimedEntry, target: int, texts: list[str]) -> str:
     fields = {"index": entry.head.index, "time": timeline.shown_time(entry.wall_ms)}
-    where = {"database": -offset} if offset <= 0 else {"worker": offset}
+    where = {"database": database_of(target)} if target <= 0 else {"worker": target}
     return json.dumps(
         fields
-        | ({"system": True} if offset == SYSTEM_OFFSET else where)
+        | ({"system": True} if target == SYSTEM_TARGET else where)
         | {"command": texts, "committed": entry.is_committed}
     )
 

@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement, read_agreement
+from pyraft_fast._commands.state.agreement import AGREE, Agreement, read_agreement
 from pyraft_fast._commands.state.repairs import REPAIR
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, header
 from pyraft_fast._storage import names
 from pyraft_fast._storage.inputs import redacted
@@ -76,7 +77,7 @@ def system_commands(record: bytes, name: str) -> list[list[Any]]:
     if name.encode() not in record or header(record).kind != KIND_COMMANDS:
         return []
     found = decode_record(record)
-    return [words for offset, words in found if (offset, words[0]) == (SYSTEM_OFFSET, name)]
+    return [words for target, words in found if (target, words[0]) == (SYSTEM_TARGET, name)]
 
 
 def _agreement_of(meta: Meta) -> Agreement:

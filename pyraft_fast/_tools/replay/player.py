@@ -15,7 +15,7 @@ from collections import Counter
 from multiprocessing.connection import Connection
 from typing import Any, Final, NoReturn
 
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native._entry import header
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
@@ -83,18 +83,18 @@ class _ReplayApplier(Applier):
             if any(meaning.version > version for meaning in offers.get(key, ()))
         ]
 
-    def find_command(self, offset: int, words: Any) -> Any:
+    def find_command(self, target: int, words: Any) -> Any:
         """Look up a command as a node does, with a stand-in for unknown commands."""
-        if offset == SYSTEM_OFFSET:
+        if target == SYSTEM_TARGET:
             self.ours += 1
             try:
-                return self._dispatch_table.find_logged(offset, words[0])
+                return self._dispatch_table.find_logged(target, words[0])
             except CannotApply:  # a migration that this program lacks
                 return BoundCommand(
                     words[0], self._lack, 1, UNLIMITED, self._dispatch_table.failures
                 )
         try:
-            return super().find_command(offset, words)
+            return super().find_command(target, words)
         except NodeFailure:
             command = BoundCommand(
                 str(words[0]).lower(), self._lack, 1, UNLIMITED, self._dispatch_table.failures

@@ -24,14 +24,14 @@ UNCHANGED: Final = _nothing()
 
 
 class KeyRecorder:
-    """Tracks all databases while a command at `offset` runs.
+    """Tracks all databases while a command at `target` runs.
 
     Keys outside database 0 are reported as (number or name, key).
     """
 
-    def __init__(self, main: Store, offset: int) -> None:
+    def __init__(self, main: Store, target: int) -> None:
         self._databases = main.databases
-        self._own = main.databases.at(offset)
+        self._own = main.databases.at(target)
         self._others: list[Store] = []
         self._count = 0  # how many databases existed at the last check
 

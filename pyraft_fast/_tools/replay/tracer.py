@@ -65,7 +65,7 @@ class Words:
 
     def watch(self, command: BoundCommand) -> Function:
         """Wrap a command so that each run adds its three words."""
-        touching = KeyRecorder(self._store, command.offset)
+        touching = KeyRecorder(self._store, command.target)
         block, name = self._block, command.name
         number = self._names.setdefault(name, len(self._names))
 
@@ -108,7 +108,7 @@ class Trace:
 
     def watch(self, command: BoundCommand) -> Function:
         """Wrap a command so that its runs are traced."""
-        touching = KeyRecorder(self._store, command.offset)
+        touching = KeyRecorder(self._store, command.target)
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()

@@ -80,8 +80,8 @@ def test_ready_made_machine_ignores_the_selected_database(tmp_path: Path) -> Non
     """Its writes touch database 0, so that is where its clients must wait."""
     rows = dispatch_table_of(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Queue]))
     waiting, length = rows.find("queue.waiting", -1), rows.find("llen", -1)
-    assert (waiting.spec.source, waiting.offset) == (Source.MACHINE, 0)
-    assert (length.spec.source, length.offset) == (Source.BUILT_IN, -1)
+    assert (waiting.spec.source, waiting.target) == (Source.MACHINE, 0)
+    assert (length.spec.source, length.target) == (Source.BUILT_IN, -1)
 
 
 def row_of(name: str, command: CommandSpec) -> str:

@@ -14,10 +14,11 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.agreement import AGREE, Agreement
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader, system_command
 from pyraft_fast._commands.state.repairs import REPAIR
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import text
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
@@ -112,7 +113,7 @@ def test_a_time_that_the_clocks_showed_twice_is_not_guessed(tmp_path: Path) -> N
     add_backup(tmp_path, 10)
     add_backup(tmp_path, 20, agreement=slow)
     add_entries(tmp_path, 11, 19)
-    add_entries(tmp_path, 20, 20, entry(20, (SYSTEM_OFFSET, [AGREE, 0, slow])))
+    add_entries(tmp_path, 20, 20, entry(20, (SYSTEM_TARGET, [AGREE, 0, slow])))
     add_entries(tmp_path, 21, 30)
     assert moment(tmp_path, second=15) == (10, 14)
     listed = command("log", tmp_path, "--since", shown_time(EPOCH_MS + 15_000), "--grep", "set k")
@@ -131,7 +132,7 @@ def test_a_later_correction_of_slow_clocks_is_found(tmp_path, step_ms, now_ms, f
     add_backup(tmp_path, 10)
     add_entries(tmp_path, 11, 19)
     stepped = Agreement(5, {}, step_ms, 20).encode()
-    add_entries(tmp_path, 20, 20, entry(20, (SYSTEM_OFFSET, [AGREE, 0, stepped])))
+    add_entries(tmp_path, 20, 20, entry(20, (SYSTEM_TARGET, [AGREE, 0, stepped])))
     past = open_history(str(tmp_path), None)
     shift_ms = find_moment(past, 15, NEVER).shift_ms
     assert later_correction_ms(past, shift_ms, EPOCH_MS + now_ms) == found_ms
@@ -203,7 +204,7 @@ def test_log_fails_for_any_file_that_a_restore_lacks(tmp_path: Path, lost: int, 
 
 def test_log_fails_until_a_snapshot_follows_a_repair(tmp_path: Path) -> None:
     add_backup(tmp_path, 10)
-    add_entries(tmp_path, 11, 11, entry(11, (SYSTEM_OFFSET, [REPAIR])))
+    add_entries(tmp_path, 11, 11, entry(11, (SYSTEM_TARGET, [REPAIR])))
     assert command("log", tmp_path)[0] == 1
     add_backup(tmp_path, 11)
     assert command("log", tmp_path)[0] == 0
@@ -224,7 +225,7 @@ def test_only_committed_entries_of_a_node_count(tmp_path: Path) -> None:
 
 def test_times_follow_the_clusters_wall_clock(tmp_path: Path) -> None:
     def agree(index: int, shift_ms: int) -> bytes:
-        return entry(index, (SYSTEM_OFFSET, [AGREE, 0, Agreement(4, {}, shift_ms).encode()]))
+        return entry(index, (SYSTEM_TARGET, [AGREE, 0, Agreement(4, {}, shift_ms).encode()]))
 
     add_entries(tmp_path, 1, 4, entry(1), agree(2, 60_000), agree(3, 0), entry(4))
     assert f"4  {shown_time(EPOCH_MS + 64_000)}  set k 4" in command("log", tmp_path)[1]
@@ -237,7 +238,7 @@ def test_times_follow_the_clusters_wall_clock(tmp_path: Path) -> None:
 def test_log_shows_commands_as_they_were_sent_and_once(tmp_path: Path) -> None:
     once = entry(1, (-3, ["RAFT.ONCE", "s", "1", "9", "FLUSHDB"]), batch=1)
     again = entry(2, (-3, ["RAFT.ONCE", "s", "1", "9", "FLUSHDB"]), batch=1)
-    watched = entry(3, (SYSTEM_OFFSET, ["exec", [1, 1, 1], [["del", "a"], [-2, "flushdb"]]]))
+    watched = entry(3, (SYSTEM_TARGET, ["exec", [1, 1, 1], [["del", "a"], [-2, "flushdb"]]]))
     add_entries(tmp_path, 1, 3, once, again, watched)
     lines = command("log", tmp_path, "--grep", "^flush", "--json")[1].splitlines()[:-1]
     assert [(one["index"], one["database"], one["command"]) for one in map(json.loads, lines)] == [
@@ -249,7 +250,7 @@ def test_log_shows_commands_as_they_were_sent_and_once(tmp_path: Path) -> None:
 
 def test_log_lists_a_batch_where_it_took_effect(tmp_path: Path) -> None:
     def computed(index: int, term: int, *commands: tuple[int, list[Any]]) -> bytes:
-        header = SYSTEM_OFFSET, [COMPUTED, *ResultHeader(b"%d" % index, term=term)]
+        header = SYSTEM_TARGET, [COMPUTED, *ResultHeader(b"%d" % index, term=term)]
         return entry(index, header, *commands, term=2, batch=1)
 
     call = 0, ["orders.clear"]
@@ -265,7 +266,7 @@ def test_log_leaves_out_results_that_build_on_a_skipped_entry(
 ) -> None:
     def computed(index: int, batch: int, base: bytes, until_ms: int = 0) -> bytes:
         header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1, until_ms=until_ms)]
-        return entry(index, (SYSTEM_OFFSET, header), (0, ["orders.clear"]), batch=batch)
+        return entry(index, (SYSTEM_TARGET, header), (0, ["orders.clear"]), batch=batch)
 
     skipped = computed(1, batch, b"", until_ms)
     add_entries(tmp_path, 1, 3, skipped, computed(2, 1, b"1"), computed(3, 1, b""))
@@ -277,7 +278,7 @@ def test_log_leaves_out_results_that_build_on_a_skipped_entry(
 def test_log_leaves_out_the_second_results_from_one_state(tmp_path: Path, second: int) -> None:
     def computed(index: int, batch: int, base: bytes) -> bytes:
         header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1)]
-        return entry(index, (SYSTEM_OFFSET, header), (0, ["orders.clear"]), batch=batch)
+        return entry(index, (SYSTEM_TARGET, header), (0, ["orders.clear"]), batch=batch)
 
     twice = computed(1, 1, b""), computed(2, second, b"")
     add_entries(tmp_path, 1, 4, *twice, computed(3, 2, b"2"), computed(4, 2, b"1"))
@@ -290,7 +291,7 @@ def test_log_lists_each_call_of_a_change_set_once(tmp_path: Path) -> None:
         places = [[incarnation, 1, number, 1] for incarnation, number in batches]
         header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1, batches=places)]
         calls = [(0, ["orders.add", f"{one}.{number}"]) for one, number in batches]
-        return entry(index, (SYSTEM_OFFSET, header), *calls)
+        return entry(index, (SYSTEM_TARGET, header), *calls)
 
     shared, half_new = change_set(1, b"", (7, 1), (8, 1)), change_set(2, b"1", (8, 2), (7, 1))
     add_entries(tmp_path, 1, 3, shared, half_new, change_set(3, b"1", (8, 2)))
@@ -320,8 +321,8 @@ def test_a_restore_runs_the_entries_that_a_leader_logs_without_a_session(tmp_pat
 def test_log_hides_passwords_and_escapes_text(tmp_path: Path, flags: list[str]) -> None:
     digest = "bob:" + "c3cret" * 4 + "abc="
     commands = [
-        (SYSTEM_OFFSET, ["acl setuser", "bob", ["on", "#c3cret"]]),
-        (SYSTEM_OFFSET, ["groups", "share", b"c3cret"]),
+        (SYSTEM_TARGET, ["acl setuser", "bob", ["on", "#c3cret"]]),
+        (SYSTEM_TARGET, ["groups", "share", b"c3cret"]),
         (0, ["zookeeper.open@1", 5, b"c3cret"]),
         (0, ["zookeeper.execute@1", 5, 1, [digest], b"\0/jobs\0" + digest.encode()]),
         (0, ["set", "\x1b[2J\u202e\udcff", "a\n9  flushall", {"\x9b": 1}]),
@@ -484,7 +485,7 @@ def test_an_archive_is_behind_while_its_cluster_has_groups(cluster: Any, tmp_pat
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, said.append)
     follower.step()
     current_at, cluster.items = follower.current_at, [(STORE, DATABASE, None, None)]
-    cluster.log.append(entry_of(entry(11, (SYSTEM_OFFSET, [ENTRY]))))
+    cluster.log.append(entry_of(entry(11, (SYSTEM_TARGET, [ENTRY]))))
     cluster.grow(1)
     follower.step()
     assert "now has groups" in said[-1] and follower.current_at == current_at
@@ -496,7 +497,7 @@ def test_an_archive_is_behind_while_its_cluster_has_groups(cluster: Any, tmp_pat
 
 def test_an_archiver_takes_a_snapshot_after_a_repair(cluster: Any, tmp_path: Path) -> None:
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
-    for command_ in ((0, ["set", "k", "v"]), (0, ["set", REPAIR, "v"]), (SYSTEM_OFFSET, [REPAIR])):
+    for command_ in ((0, ["set", "k", "v"]), (0, ["set", REPAIR, "v"]), (SYSTEM_TARGET, [REPAIR])):
         cluster.log.append(entry_of(entry(cluster.log.last + 1, command_)))
         cluster.grow(0)
         follower.step()

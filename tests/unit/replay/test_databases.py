@@ -53,7 +53,7 @@ def test_a_snapshot_shows_where_a_database_begins(written: str) -> None:
 
 def run(watcher: Any, node: FakeNode) -> None:
     row = BoundCommand("set in database 3", within(do_set, 3), 1, 9, {})
-    row.offset = -3
+    row.target = -3
     watcher.watch(row)(node, ["set", "k", "other"])
 
 

@@ -15,9 +15,10 @@ import redis
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state import watches
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, SYSTEM_OFFSET, Agreement, Meaning
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, Meaning
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.watches import EXEC
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._legacy.commands.entries import as_replayed
 from pyraft_fast._limits import WATCH_BYTES_MAX
 from pyraft_fast._native import _entry
@@ -280,7 +281,7 @@ def test_watched_keys_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 def test_a_write_inside_exec_may_ask_for_what_only_others_can_run() -> None:
     batch = _entry.Batch()
-    batch.add([EXEC, [1, 1, 1], [["set", "k", "v"], ["Price", "tea"]]], SYSTEM_OFFSET)
+    batch.add([EXEC, [1, 1, 1], [["set", "k", "v"], ["Price", "tea"]]], SYSTEM_TARGET)
     record = _entry.seal(_entry.KIND_COMMANDS, 5, 1, 1, 0, 0, 0, 1, batch.take())
     check_known(5, record, {"sell": Meaning(1, 0, False), "1:exec": Meaning(1, 0, False)})
     with pytest.raises(CannotApply, match="handler 'price'"):
@@ -291,7 +292,7 @@ def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:
     """A new leader may accept it before the entry that raises the level."""
     node = SimpleNamespace(store=Store())
     with pytest.raises(TryAgain):
-        early = as_replayed(CommandSpec(watches.WATCH, do_watch), 1, SYSTEM_OFFSET, watches.WATCH)
+        early = as_replayed(CommandSpec(watches.WATCH, do_watch), 1, SYSTEM_TARGET, watches.WATCH)
         early.function(node, [watches.WATCH, [1, 1, 1], ["key"], True])
     node.store.agree(Agreement(level=LEVEL_MIN))
     assert do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True]) == "OK"

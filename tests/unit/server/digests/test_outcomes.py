@@ -18,8 +18,9 @@ import pytest
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.data import strings
 from pyraft_fast._commands.lua.script_run import ScriptRun
-from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.agreement import AGREE, LEVEL, Agreement
 from pyraft_fast._commands.state.script_cache import sha_of
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.judge import DigestReport
@@ -138,7 +139,7 @@ def log_at(level: int, folder: Path) -> FakeLog:
         node.worker.handler[handler.__name__[3:]] = [handler, "we", 0, 1]
     offers = Functions(node.worker_map).scan().items()
     commands = {name: offer[0] for name, offer in offers}
-    batch.add([AGREE, 0, Agreement(level=level, commands=commands).encode()], SYSTEM_OFFSET)
+    batch.add([AGREE, 0, Agreement(level=level, commands=commands).encode()], SYSTEM_TARGET)
     log.append(batch.take(), 1)
     return log
 

@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.state import repairs, rules
-from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.agreement import AGREE, LEVEL, Agreement
 from pyraft_fast._commands.state.repairs import REPAIR, Declaration
 from pyraft_fast._commands.state.script_cache import sha_of
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.guard import EXIT_DIVERGED
 from pyraft_fast._server.digests.judge import DigestReply, DigestReport, decode
@@ -71,7 +72,7 @@ def apply(node: FakeNode, *commands: list[Any], offset: int = 0) -> None:
 def declare(node: FakeNode, number: int, **changed: Any) -> None:
     track = service(node).shard.guard.track
     declaration = Declaration(number, NEVER_MS, "2", track.index, [*track.saved()], True, "", "why")
-    apply(node, [REPAIR, *declaration._replace(**changed)], offset=SYSTEM_OFFSET)
+    apply(node, [REPAIR, *declaration._replace(**changed)], offset=SYSTEM_TARGET)
 
 
 def suspend(node: FakeNode, name: str) -> None:
@@ -246,7 +247,7 @@ def test_a_script_that_differs_on_a_minority_raises_the_level_and_is_suspended_l
     tmp_path: Path,
 ) -> None:
     log, batch = FakeLog(), _entry.Batch()
-    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_OFFSET)
+    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_TARGET)
     log.append(batch.take(), 1)
     with started(tmp_path, log) as node:
         join_others(node)
@@ -259,7 +260,7 @@ def test_a_script_that_differs_on_a_minority_raises_the_level_and_is_suspended_l
 
 def test_a_repair_raises_the_level_although_another_node_declared_it(tmp_path: Path) -> None:
     log, batch = FakeLog(), _entry.Batch()
-    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_OFFSET)
+    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_TARGET)
     log.append(batch.take(), 1)
     with started(tmp_path, log) as node:
         join_others(node)
