@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable
+from enum import Enum
 from typing import Any, Final, Protocol, TypeAlias
 
 from pyraft_fast._commands.envelope import is_probe, replace_inner
@@ -31,9 +32,15 @@ from pyraft_fast.errors import (
     failure_of_handler,
 )
 
-# None if a command may run now, WAIT, or the error that refuses it.
-Verdict: TypeAlias = Any
-WAIT: Final = object()  # the verdict "ask again later"
+
+class Delay(Enum):
+    """The verdict "ask again later"."""
+
+    WAIT = "wait"
+
+
+WAIT: Final = Delay.WAIT
+Verdict: TypeAlias = RaftException | Delay | None  # with None, the command may run now
 LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one, clients move on
 EVICTION_WAIT_SECONDS: Final = 4.0  # our clients take five seconds of silence for a dead node
 
@@ -98,6 +105,13 @@ class Caller:
         self.reads_locally = False  # its read level needs no other node
         self.deadline = 0.0  # when the current wait ends; the caller resets this for each request
         self.waits_since = 0.0
+
+    def may_wait(self, now: float, seconds: float) -> bool:
+        """Begin a wait of so many seconds, unless one has begun. False once it is over."""
+        if not self.deadline:
+            self.waits_since = now
+            self.deadline = now + seconds
+        return now < self.deadline
 
     def malformed(self, command: Signature | None, words: Words) -> RaftException:
         """The error for an unknown command, or for the wrong number of words."""
@@ -329,11 +343,7 @@ class Gate:
 
     def wait(self, caller: Caller, error: RaftException, seconds: float) -> Verdict:
         """Return WAIT until the caller has waited for `seconds`, and then `error`."""
-        now = self.clock()
-        if not caller.deadline:
-            caller.waits_since = now
-            caller.deadline = now + seconds
-        return WAIT if now < caller.deadline else error
+        return WAIT if caller.may_wait(self.clock(), seconds) else error
 
     def _is_paused(self, caller: Caller, command: Signature, words: Words) -> bool:
         if not (caller.is_client or caller.is_worker_client):

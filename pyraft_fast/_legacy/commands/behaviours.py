@@ -1,4 +1,12 @@
-"""The steps of commands at levels 1 to 4. Each class says how its level differs from the next."""
+"""How built-in commands behaved at agreement levels 1 to 4, so that old logs replay as they ran.
+
+Where a command's effect has changed, it leaves that step to `store.behaviour`. For example, LREM
+parses its count with `removal_count`. The base class has today's steps. `Store.agree` takes one of
+`OLD_BEHAVIOURS` instead while the log is at its level.
+
+Each class inherits from the next newer one, and overrides what that release changed. They keep
+their bugs on purpose: changing a method here would change the data that an old log rebuilds.
+"""
 
 from __future__ import annotations
 
@@ -26,12 +34,15 @@ def _is_logged(store: Any) -> bool:
 class Level4(Behaviour):
     """As in release 0.4."""
 
-    has_plain_lists = computes_writes = False
+    has_plain_lists = False  # handlers get Redis' lists as deques
+    computes_writes = False  # every node runs a machine's write
 
     def matches_max(self, store: Any, sought: int, size: int) -> int:
+        """LPOS does not limit its RANK plus COUNT to the list's length."""
         return sought if _is_logged(store) else super().matches_max(store, sought, size)
 
     def too_long(self, store: Any, first: int, second: int) -> CommandError:
+        """LCS has Redis' text, which a script may have stored."""
         text = "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"
         return CommandError(text) if _is_logged(store) else super().too_long(store, first, second)
 
@@ -39,18 +50,24 @@ class Level4(Behaviour):
 class Level3(Level4):
     """As in release 0.3."""
 
-    records_outcomes = watches_writes = tracks_activity = False
+    records_outcomes = False  # the results of handlers and scripts are not recorded
+    watches_writes = False  # a write that changes nothing may leave a WATCH intact
+    tracks_activity = False  # a stream's consumers do not record when they last got an entry
 
     def deadline(self, ms: int, is_date: bool) -> int:
+        """A time before 1970 is not raised to 0, so its sign names the wrong clock."""
         return -ms if is_date else ms
 
     def knows_option(self, store: Any, name: str) -> bool:
+        """SET lacks IFEQ and IFNE, and in the log HSCAN lacks NOVALUES."""
         return name == "NOVALUES" and not _is_logged(store)
 
     def removal_count(self, word: object) -> int:
+        """LREM also takes -2**63."""
         return integer(word)
 
     def value_in(self, payload: bytes, shift_ms: int) -> Value:
+        """RESTORE refuses a hash whose fields expire."""
         value = super().value_in(payload, shift_ms)
         if isinstance(value[1], ExpiringFields):
             raise CommandError(
@@ -59,35 +76,41 @@ class Level3(Level4):
         return value
 
     def libraries_in(self, payload: bytes, accepts_newer: bool = True) -> list[bytes]:
+        """FUNCTION RESTORE makes no exception for an empty payload."""
         return restore_libraries(payload, accepts_newer)
 
 
 class Level2(Level3):
     """As in release 0.2."""
 
-    digests_bytes = False
+    digests_bytes = False  # digests take a string's characters, and not its UTF-8
 
     def sparse(self, registers: bytearray) -> bytes | None:
+        """Every HyperLogLog is dense."""
         return None
 
     def value_in(self, payload: bytes, shift_ms: int) -> Value:
+        """RESTORE refuses the payloads of newer Redis versions."""
         refuse_newer(payload)
         return super().value_in(payload, shift_ms)
 
     def libraries_in(self, payload: bytes, accepts_newer: bool = True) -> list[bytes]:
+        """So does FUNCTION RESTORE."""
         return restore_libraries(payload, accepts_newer=False)
 
 
 class Level1(Level2):
     """As in release 0.1."""
 
-    due_max = sys.maxsize
-    digests_updates = guards_handlers = False
+    due_max = sys.maxsize  # an entry removes all expired keys
+    digests_updates = False  # digests miss what built-in commands change in place
+    guards_handlers = False  # the values that handlers store are not checked
 
     def deadline(self, ms: int, is_date: bool) -> int:
         return ms  # there is only one clock
 
     def check_database(self, number: Hashable) -> None:
+        """There is only database 0."""
         if number:
             raise CommandError(f"database {number} is not in use yet: SELECT tells what is missing")
 

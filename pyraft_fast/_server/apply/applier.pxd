@@ -3,7 +3,6 @@ cimport cython
 from pyraft_fast._commands.envelope cimport inner_name, is_wrapped
 from pyraft_fast._native._ahead cimport warm_entry
 from pyraft_fast._native._entry cimport Header, header
-from pyraft_fast._native._system cimport monotonic_ns, tick_ns
 from pyraft_fast._server.apply.change_set cimport ChangeSet
 from pyraft_fast._server.apply.results cimport Results
 from pyraft_fast._server.apply.sessions cimport Sessions
@@ -93,15 +92,9 @@ cdef class Applier:
         self, unsigned long long incarnation, unsigned long long start, unsigned long long batch
     )
     cdef _command_of(self, dict known, target, words)
-    @cython.locals(
-        stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
-        now=cython.longlong
-    )
+    @cython.locals(began=cython.longlong)
     cdef _run_piggybacked(self, BoundCommand command, words, origin)
-    @cython.locals(
-        plain=BoundCommand, stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
-        now=cython.longlong
-    )
+    @cython.locals(plain=BoundCommand, stats=CommandStats, began=cython.longlong)
     cdef _run(self, command, words, origin)
     @cython.locals(command=BoundCommand)
     cdef CommandStats _stats_inside(self, wrapped)

@@ -33,6 +33,10 @@ cdef class Stopwatch:
     cdef public long long since
 
     cpdef start(self)
+    @cython.locals(is_timed=bint)
+    cdef long long begin(self, CommandStats stats) noexcept
+    @cython.locals(now=cython.longlong)
+    cdef stop(self, CommandStats stats, long long began, words, origin)
     @cython.locals(
         took=cython.longlong, is_long=cython.bint, is_one_of_many=cython.bint, is_sample=cython.bint
     )

@@ -103,15 +103,7 @@ Slow = Callable[[int, Any, Any], None]
 class Stopwatch:
     """Times handlers. Loop thread only.
 
-    Call `start` before a series of handlers. Hot loops read the clocks inline, and call `end` only
-    if there is something to record:
-
-        began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
-        stats.rest -= 1
-        ...                                               # the handler
-        now = tick_ns()
-        if began or now != stopwatch.since:
-            stopwatch.end(stats, began, now, words, origin)
+    Call `start` before a series of handlers. Put each one between `begin` and `stop`.
     """
 
     def __init__(self) -> None:
@@ -129,12 +121,23 @@ class Stopwatch:
         """Call before running a series of handlers."""
         self.since = tick_ns()
 
+    def begin(self, stats: CommandStats) -> int:
+        """A handler is about to run. Returns the exact time if this run is sampled, or else 0."""
+        is_timed = stats.rest == 0 or self.is_exact
+        stats.rest -= 1
+        return monotonic_ns() if is_timed else 0
+
+    def stop(self, stats: CommandStats, began: int, words: Words, origin: object) -> None:
+        """The handler has returned. Record its run if that was sampled, or may have been long."""
+        now = tick_ns()
+        if began or now != self.since:
+            self.end(stats, began, now, words, origin)
+
     def run(self, command: Any, subject: object, words: Words, origin: object) -> object:
         """Run and time a single handler."""
         stats: CommandStats = command.stats
         self.start()
-        began = monotonic_ns() if stats.rest == 0 or self.is_exact else 0
-        stats.rest -= 1
+        began = self.begin(stats)
         value = command.perform(subject, words)
         self.end(stats, began, tick_ns(), words, origin)
         return value

@@ -32,5 +32,6 @@ cdef class ReadQueue:
         self, long long context, unsigned long long index, long long clock_ms,
         unsigned long long applied,
     )
+    cpdef entry_applied(self, unsigned long long index, long long time_ms)
     @cython.locals(counted=ReadMode)
     cdef _fulfil(self, ReadGroup group)

@@ -236,6 +236,13 @@ class ReadQueue:
         if self.serving and context in self._asked:
             self._ask(self._asked.pop(context))
 
+    def entry_applied(self, index: int, time_ms: int) -> None:
+        """The data are those of entry `index`, which is stamped `time_ms`."""
+        if time_ms > self.clock_ms:
+            self.clock_ms = time_ms
+        if self.behind:
+            self.applied(index)
+
     def applied(self, index: int) -> None:
         """Confirm the groups whose read index is at most `index`."""
         behind = self.behind

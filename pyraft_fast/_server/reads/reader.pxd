@@ -2,14 +2,13 @@ cimport cython
 
 from pyraft_fast._native._ahead cimport warm_reads
 from pyraft_fast._native._queues cimport Queue
-from pyraft_fast._native._system cimport monotonic_ns, tick_ns
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.dispatch.origin cimport Origin
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._server.reads.queue cimport ReadQueue
 from pyraft_fast._server.dispatch.rounds cimport ReadMode, ReadGroup, Rounds, read_group
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
+from pyraft_fast._server.dispatch.command_stats cimport Stopwatch
 from pyraft_fast._commands.gate cimport Gate
 
 cdef Bounds bounds
@@ -29,13 +28,15 @@ cdef class Reader:
     cdef public list postponed
     cdef public bint reading
 
+    cdef _enter_time(self, now_ms)
+    cdef _leave_time(self, before_ms)
     cpdef read(self, Origin origin, BoundCommand command, words)
     @cython.locals(level=ReadMode)
     cdef ReadGroup join(self, Origin origin, BoundCommand command, words, ReadGroup group)
     cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
     @cython.locals(
-        group=ReadGroup, command=BoundCommand, warm=Py_ssize_t, stopwatch=Stopwatch, stats=CommandStats,
-        is_timed=cython.bint, began=cython.longlong, now=cython.longlong, reads=Queue
+        group=ReadGroup, command=BoundCommand, warm=Py_ssize_t, stopwatch=Stopwatch,
+        began=cython.longlong, reads=Queue
     )
     cpdef run_reads(self, Origin origin)
     cdef Py_ssize_t _prefetch(self, BoundCommand command, Queue reads) except -1
@@ -46,3 +47,9 @@ cdef class Reader:
     cdef bint _answer_noop(self, Origin origin, ReadGroup group, BoundCommand command, words) except -1
     cpdef sample_noop(self, BoundCommand command, words)
     cdef _try_noop(self, BoundCommand command, words)
+
+
+@cython.final
+cdef class TimedRead:
+    cdef Reader _reader
+    cdef object _now_ms, _before_ms

@@ -17,7 +17,6 @@ from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._ahead import warm_reads
 from pyraft_fast._native._queues import Queue
-from pyraft_fast._native._system import monotonic_ns, tick_ns
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
@@ -76,6 +75,23 @@ class Reader:
                 return self.stopwatch.run(command, self.host, words, origin)
         finally:
             self.alone = False
+
+    def at_time(self, now_ms: int) -> TimedRead:
+        """For a `with` block that reads the data as they are at `now_ms`, under their lock."""
+        return TimedRead(self, now_ms)
+
+    def _enter_time(self, now_ms: int) -> int:
+        """Returns the time to go back to."""
+        self._lock_data()
+        before_ms = self.host.store.now_ms
+        self._begin_read(now_ms)
+        self.reading = True
+        return before_ms
+
+    def _leave_time(self, before_ms: int) -> None:
+        self._begin_read(before_ms)
+        self.reading = False
+        self._unlock_data()
 
     def catch_up(self) -> Future:
         """Done when this node has every write that was acknowledged before, or with an error."""
@@ -164,14 +180,9 @@ class Reader:
                 if not command.write:
                     origin.pop_read(command)
                     if group.error is None:
-                        stats = command.stats
-                        is_timed = stats.rest == 0 or stopwatch.is_exact
-                        began = monotonic_ns() if is_timed else 0
-                        stats.rest -= 1
+                        began = stopwatch.begin(command.stats)
                         value = command.perform(host, words)
-                        now = tick_ns()
-                        if began or now != stopwatch.since:
-                            stopwatch.end(stats, began, now, words, origin)
+                        stopwatch.stop(command.stats, began, words, origin)
                     else:
                         value = group.error
                         command.stats.fail(value)
@@ -286,3 +297,18 @@ class Reader:
             command.noop_score = min(command.noop_score + 1, NOOP_SCORE_MAX)
             command.noop_rest = NOOP_REST
         return value
+
+
+class TimedRead:
+    """The context manager of `Reader.at_time`."""
+
+    def __init__(self, reader: Reader, now_ms: int) -> None:
+        self._reader = reader
+        self._now_ms = now_ms
+        self._before_ms = 0
+
+    def __enter__(self) -> None:
+        self._before_ms = self._reader._enter_time(self._now_ms)
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        self._reader._leave_time(self._before_ms)

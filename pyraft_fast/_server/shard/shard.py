@@ -1,8 +1,25 @@
 """This node's replica of one Raft group: the link to consensus, the applied log and the data.
 
-It builds the parts, and tells them of what is rare: changes of role, snapshots and failures. If the
-consensus process dies, it is restarted and the data are kept. What happens for every entry is in
-`turn`. Clients belong to the `ShardOwner`.
+A shard has about twenty parts, each with one job. This module only builds them, and tells them of
+rare events. The work for every entry is in `turn`. Clients belong to the `ShardOwner`.
+
+    a write     proposer ─► (stage, for machines) ─► link ─► the consensus process
+    an entry    the ring ─► turn ─► applier ─► the data, and the sender's answer
+    a read      read_queue, until the data are current ─► reader
+
+The other parts keep that safe:
+
+    versions, stall         agree on what commands mean; stop before an entry that we cannot run
+    guard, outcomes, repair compare results with other nodes and with earlier runs, and mend them
+    saving, loader          write and load snapshots
+    roles, availability     know who leads, and whether commands may be taken now
+    clocks, expiry, memory  keep the log's time; propose the removal of expired and evicted keys
+    watchdog, supervisor    interrupt a machine's call that runs too long
+    takeover                replaces a leader whose serving process hangs
+
+A shard's life: `begin` starts consensus, which reports `_ready`. The newest snapshot is loaded, the
+log follows, and the owner may `open`. If consensus dies (`_ended`), it is restarted and the data
+are kept. To stop, call `refuse_unsent`, and then `drop_consensus`.
 """
 
 from __future__ import annotations
@@ -68,11 +85,20 @@ logger = get_logger(__name__)
 class ShardOwner(AvailabilityOwner, MemoryOwner, Protocol):
     """The service, as its shard sees it."""
 
-    def open(self) -> None: ...
-    def role_changed(self) -> None: ...
-    def entries_skipped(self) -> None: ...
-    def halt(self) -> None: ...
-    def ended(self) -> None: ...
+    def open(self) -> None:
+        """The data are loaded for the first time, so clients may connect."""
+
+    def role_changed(self) -> None:
+        """`Shard.role` may have changed."""
+
+    def entries_skipped(self) -> None:
+        """A snapshot is being loaded, so subscribers will miss the entries that it covers."""
+
+    def halt(self) -> None:
+        """The data are wrong. Drop all answers that have not left."""
+
+    def ended(self) -> None:
+        """Consensus has exited during a shutdown."""
 
 
 class Shard:
@@ -93,10 +119,14 @@ class Shard:
         system: System,
         make_snapshot_writer: Callable[..., SnapshotWriter],
     ) -> None:
-        self._host, self._loop, self._owner, store = host, loop, owner, host.store
+        self._host = host
+        self._loop = loop
+        self._owner = owner
+        store = host.store
         self.started_ms = system.wall_ms()
         host.command_gate.reset(loop.time)
         store.changes.choose_events(settings.notify_events)
+        # A part calls this when something begins to wait, so that its timeout will be checked.
         arm = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
         self.senders_to_flush: list[Origin] = []
         state = self.state = ShardState(host)
@@ -119,9 +149,9 @@ class Shard:
             link,
             state,
             arm,
-            self._halt,
-            self._update_loading,
-            lambda: self._repair.differs(),
+            on_wrong=self._halt,
+            on_hold_changed=self._update_loading,
+            on_difference=lambda: self._repair.differs(),
         )
         self.outcomes = OutcomeLog(host, loop, settings, versions, self.stall, system.disk)
         self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, arm, system)
@@ -135,11 +165,11 @@ class Shard:
             self.proposer,
             self.read_queue,
             self.senders_to_flush,
-            self._membership,
-            self.guard.track,
-            versions.foreign,
-            lambda: versions.has_others,
-            system,
+            membership_changed=self._membership,
+            track=self.guard.track,
+            foreign=versions.foreign,
+            has_others=lambda: versions.has_others,
+            system=system,
         )
         self.saving = SnapshotScheduler(
             loop,
@@ -151,7 +181,7 @@ class Shard:
             state,
             system,
             make_snapshot_writer,
-            self._snapshot_taken,
+            on_taken=self._snapshot_taken,
         )
         self.loader = SnapshotLoader(
             loop, self.applier, state, system, self._load_began, self._load_ended
@@ -171,7 +201,7 @@ class Shard:
             self.reader,
             arm,
             owner,
-            lambda: self.stage.wake(),
+            on_update=lambda: self.stage.wake(),
         )
         self._repair = Repair(host, loop, settings, self)
         self.watchdog = self._make_watchdog(settings, system)
@@ -195,8 +225,8 @@ class Shard:
             self.clocks,
             self.supervisor,
             versions.rollout,
-            self.resume_log,
-            system,
+            drain_soon=self.resume_log,
+            system=system,
         )
         self.takeover = Takeover(
             host,
@@ -205,8 +235,8 @@ class Shard:
             self.roles,
             self.availability,
             self.events,
-            self.stage.handoff.extend_pause,
-            self.reader.catch_up,
+            on_busy=self.stage.handoff.extend_pause,
+            catch_up=self.reader.catch_up,
         )
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
@@ -291,21 +321,22 @@ class Shard:
 
     def _start_consensus(self) -> None:
         events = ConsensusEvents(
-            self._ready,
-            self._role,
-            self._resend,
-            self.link.requests.done,
-            partial(log_line, self._host),
-            lambda status, text: self.state.fail(text, status),
-            self.turn.drain,
-            self._ended,
-            self._receive,
-            self.saving.ask,
-            self.stage.add,
+            ready=self._ready,
+            role=self._role,
+            resend=self._resend,
+            done=self.link.requests.done,
+            log=partial(log_line, self._host),
+            fatal=lambda status, text: self.state.fail(text, status),
+            records=self.turn.drain,
+            ended=self._ended,
+            digests=self._receive,
+            snapshot=self.saving.ask,
+            compute=self.stage.add,
         )
         self.link.begin(events)
 
     def _ready(self, ready: Ready) -> None:
+        """Consensus has opened its log. Begin a session of writes, and bring the data up to it."""
         consensus, self.link.cluster = self.link.process, ready.cluster
         if ready.cluster:
             self.versions.begin(ready.cluster)
@@ -313,7 +344,7 @@ class Shard:
         if self.guard.track.every:
             self.outcomes.open(ready.incarnation, ready.snapshot_index)
             self.applier.check_with(self.outcomes)
-        self.turn.has_waiters = False
+        self.turn.consensus_started()
         self.saving.known(ready.snapshot_index)
         shortcut = None if consensus is None else consensus.shortcut
         self.proposer.new_session(ready.start, consensus, shortcut)
@@ -337,7 +368,7 @@ class Shard:
 
     def _role_changed(self, before: RoleStatus, now: RoleStatus) -> None:
         reported = self.roles.reported
-        self.turn.is_role_pending = now.role != reported.role
+        self.turn.set_role_pending(now.role != reported.role)
         leads = now.role == "leader" and now.serving
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
         # A leader that still reads its log is shown as a follower, but nobody tells it the time.
@@ -396,7 +427,10 @@ class Shard:
     # Applying
 
     def _census_peers(self) -> list[str]:
-        """None inside a transaction or a handler, which cannot wait for answers."""
+        """Return the peers to ask for subscriber counts.
+
+        The list is empty inside a transaction or a handler, which cannot wait for their answers.
+        """
         is_nested = self.applier.applying or self.reader.reading
         return [] if is_nested else [*self.versions.peers.recent()]
 
@@ -413,7 +447,7 @@ class Shard:
         """Stand still before an entry that this program cannot run. Other errors are fatal."""
         index = self.applier.index
         if isinstance(error, CannotApply):
-            self.applier.index = error.index - 1
+            self.applier.resume_after(error.index - 1)
             self.stall.begin(error)
             self.availability.update_loading()
         elif isinstance(error, NodeFailure):

@@ -97,6 +97,14 @@ class Turn:
         """Drop the records that were taken, because their ring is about to be closed."""
         self._taken.clear()
 
+    def consensus_started(self) -> None:
+        """A new consensus process does not know yet whether clients are waiting."""
+        self.has_waiters = False
+
+    def set_role_pending(self, is_pending: bool) -> None:
+        """Say whether a reported role waits for an entry of its term before it is shown."""
+        self.is_role_pending = is_pending
+
     def _may_apply(self) -> bool:
         return self._state.is_whole() and (self._stall.error is None or self._stall.is_fetching)
 
@@ -229,12 +237,9 @@ class Turn:
             taken.popleft()
             applier.give_way()
             if stall.after_entry is not None:
-                after_entry = stall.after_entry
-                stall.after_entry = None
-                after_entry()
+                stall.run_after_entry()
             if applier.snapshot_wanted is not None:
-                (path, index, _) = applier.snapshot_wanted
-                applier.snapshot_wanted = None
+                path, index = applier.take_wanted_snapshot()
                 if index > applier.index:
                     self._loader.load(path, consensus)
                 elif consensus is self._state.consensus:
@@ -269,7 +274,7 @@ class Turn:
         starts_over = head.kind == _entry.KIND_SNAPSHOT and not head.term
         if error and starts_over and head.index == self._applier.index:
             if error.is_applied:
-                self._applier.index += 1
+                self._applier.resume_after(head.index + 1)
             self._stall.end()
             self._availability.update_loading()
         elif not (error and head.kind in LOGGED):

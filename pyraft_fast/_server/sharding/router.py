@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import ONCE, inner_command, session_of
-from pyraft_fast._commands.gate import WAIT, Caller, Gate, Signature
+from pyraft_fast._commands.gate import WAIT, Caller, Gate, Signature, Verdict
 from pyraft_fast._commands.handlers.key_layouts import agreed_layout, is_data_handler, keys_at
 from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.state.agreement import unpinned
@@ -219,7 +219,7 @@ class Router:
 
     # When a command arrives
 
-    def admit(self, caller: Caller, command: Signature, words: Words) -> object:
+    def admit(self, caller: Caller, command: Signature, words: Words) -> Verdict:
         """The gate's verdict on a command that is not simply in a served slot."""
         if caller.is_nested:
             return None if self._script_slot is None else self._admit_nested(command.spec, words)
@@ -258,7 +258,7 @@ class Router:
         is_awaited = self.topology.owners[slot] in self.topology.awaited
         return self._wait(caller, error) if is_awaited else error
 
-    def _admit_early(self, caller: Caller, command: Signature) -> object:
+    def _admit_early(self, caller: Caller, command: Signature) -> Verdict:
         uses_data = command.read or command.write
         if not uses_data and (self.gate.startup is not None or not caller.is_client):
             return None  # the gate's rules for a starting node have allowed it
@@ -266,7 +266,7 @@ class Router:
             return None
         return self._wait(caller, self._not_joined())
 
-    def _wait(self, caller: Caller, error: RaftException, seconds: float = WAIT_SECONDS) -> object:
+    def _wait(self, caller: Caller, error: RaftException, seconds: float = WAIT_SECONDS) -> Verdict:
         if self.gate.closed is not None or not caller.wait_seconds:
             return self.gate.closed or error
         return self.gate.wait(caller, error, seconds)

@@ -99,4 +99,6 @@ class Handoff:
         if (incarnation, start) != own_session or leads:
             return None
         pending = self._proposer.returned(number)
-        return None if pending is None else Uncomputed(incarnation, start, number, *pending)
+        if pending is None:
+            return None
+        return Uncomputed(*key, pending.count, pending.code, pending.payload, pending.traces)

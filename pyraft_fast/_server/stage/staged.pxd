@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._commands.state.results cimport Result
 from pyraft_fast._server.writes.calls cimport BatchedCall, CallTally
 
 
@@ -31,6 +32,8 @@ cdef class Staged(CallTally):
     cdef public Progress progress
 
     cpdef enter(self, str phase)
+    @cython.locals(progress=Progress)
+    cdef add_result(self, position, Result result)
     cdef join(self, Staged other)
     @cython.locals(staged=Staged)
     cpdef list anew(self)

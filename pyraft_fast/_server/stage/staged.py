@@ -124,6 +124,17 @@ class Staged(CallTally):
             check(False, "a staged batch takes its phases in order", self.phase, phase)
         self.phase = phase
 
+    def add_result(self, position: int, result: Result) -> None:
+        """Keep the result of the call at this position of the entry."""
+        progress = self.progress
+        result.changed_before = len(self.changes)
+        progress.results[position] = result
+        progress.results_bytes += len(result.data)
+        if result.changes:
+            self.changes.append(result.changes)
+        if result.is_error:
+            progress.errors[position] = result.answer
+
     def drop_results(self) -> None:
         """Forget what its calls have done."""
         self.progress = NO_PROGRESS

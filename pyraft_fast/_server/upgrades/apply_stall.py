@@ -97,6 +97,12 @@ class ApplyStall:
         self._since = self._loop.time()
         self._check()
 
+    def run_after_entry(self) -> None:
+        """An entry has been applied: call `after_entry`, once."""
+        after_entry, self.after_entry = self.after_entry, None
+        if after_entry is not None:
+            after_entry()
+
     def end(self) -> None:
         """Stop waiting, because the log can continue or the node is stopping."""
         self.error = None

@@ -24,6 +24,8 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
+from msgspec import Struct
+
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
 from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast._commands.targets import SYSTEM_TARGET
@@ -59,7 +61,21 @@ GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is 
 # A batch has few calls to machines, since all run again if an item that they saw expires.
 BATCH_CALLS_MAX: Final = 64
 
-SendToStage: TypeAlias = Callable[[int, int, int, int, bytes, bytes], None]  # see `Stage.send`
+NO_CALLS_CODE: Final = 1  # for a batch that passes the stage only to keep its place
+
+
+class StageRequest(Struct, frozen=True):
+    """The contents of a batch for the stage. `Uncomputed` explains the fields."""
+
+    count: int
+    code: int
+    payload: bytes
+    traces: bytes
+
+
+EMPTY_REQUEST: Final = StageRequest(count=0, code=NO_CALLS_CODE, payload=b"", traces=b"")
+# Takes the session's start, the batch's number and its contents.
+SendToStage: TypeAlias = Callable[[int, int, StageRequest], None]
 
 
 def timeout_clock(now: float, serving: bool) -> float:
@@ -448,20 +464,20 @@ class Proposer:
         """Send a numbered batch on its way. Returns whether `add` can extend it."""
         if not self._staged_number or self._stage is None:
             return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
-        self._stage(self.start, batch.number, *self._for_stage(batch))
+        self._stage(self.start, batch.number, self._for_stage(batch))
         return False
 
-    def _for_stage(self, batch: SentBatch) -> tuple[int, int, bytes, bytes]:
-        """A batch's count, code, payload and traces.
+    def _for_stage(self, batch: SentBatch) -> StageRequest:
+        """Return what the stage gets of a batch.
 
         Its calls are left out once their callers have timed out, since one of them may be what has
         hung the last leader. Whichever copy comes first in the log counts.
         """
-        if batch.code > 1 and batch.ops is None:
-            return 0, 1, b"", b""
-        return batch.count, batch.code or 1, batch.payload, batch.traces
+        if batch.code > NO_CALLS_CODE and batch.ops is None:
+            return EMPTY_REQUEST
+        return StageRequest(batch.count, batch.code or NO_CALLS_CODE, batch.payload, batch.traces)
 
-    def returned(self, number: int) -> tuple[int, int, bytes, bytes] | None:
+    def returned(self, number: int) -> StageRequest | None:
         """Like `_for_stage`, for a batch that the leader cannot compute. None unless pending."""
         for batch in self._sent:
             if batch.number == number:

@@ -87,10 +87,10 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
             is_known = False
         if (meta := past.metas.get(head.index - 1)) is not None:
             sessions.replace(meta.sessions)
-            sessions.bar(read_members(meta.membership).removed)
+            sessions.reject_removed(read_members(meta.membership).removed)
             is_known = True
         if head.kind == KIND_CONFIG:
-            sessions.bar(read_members(entry.record[HEADER_SIZE : head.length]).removed)
+            sessions.reject_removed(read_members(entry.record[HEADER_SIZE : head.length]).removed)
         if head.kind != KIND_COMMANDS:
             continue
         found = timeline.system_commands(entry.record, COMPUTED)

@@ -120,6 +120,10 @@ class Applier:
         self.members = SimpleNamespace(members=())
         self.discount = self.give_way = idle
 
+    def take_wanted_snapshot(self) -> tuple[str, int]:
+        (path, index, _), self.snapshot_wanted = self.snapshot_wanted, None
+        return path, index
+
     def record(self, record: Any) -> None:
         head = _entry.header(record)
         if head.kind == _entry.KIND_COMMANDS:
