@@ -1181,6 +1181,7 @@ cdef class ReadHandler:
         cdef KeyTracker tracker = self.tracker
         if tracker.is_digesting or tracker.is_read_only:  # inside another handler
             return self.run(node, words)
+        cdef unsigned long thread = tracker.thread  # watches need it after a read in another one
         tracker.lock(self.runs % CHECK_EVERY == 0)
         self.runs += 1
         outer = tracker.handler
@@ -1197,6 +1198,7 @@ cdef class ReadHandler:
             if outer is None:
                 tracker.calls = None
             key = tracker.unlock(self.data)
+            tracker.thread = thread
             if key is not _nothing:
                 raise RuntimeError(
                     f"it reads (flag 'r') and changed {shown(key)}: copy the value first"

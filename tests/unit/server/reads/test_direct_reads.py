@@ -71,6 +71,17 @@ def test_a_lease_read_runs_in_its_callers_thread_and_is_counted(bench: Bench) ->
     assert len(bench.node.log.reads) == asked
 
 
+def test_a_watch_still_notices_a_write_after_a_read_in_another_thread(bench: Bench) -> None:
+    with bench.node.client() as client:
+        assert client.ask("WATCH k") == "OK"
+        bench.renew()
+        assert bench.read_directly().get(0) == "1"
+        bench.write("set", "k", "2")
+        assert (client.ask("MULTI"), client.ask("SET k 3")) == ("OK", "QUEUED")
+        assert client.ask("EXEC") is None
+    assert bench.node.store.find("k") == "2"
+
+
 def test_a_linearizable_read_of_several_voters_waits_for_its_round(bench: Bench) -> None:
     assert not bench.is_direct("linearizable")
     assert bench.node.log.by_lease[-1] is False
