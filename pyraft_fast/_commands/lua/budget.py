@@ -73,7 +73,8 @@ class Budget:
             return
         is_packed = type(value) is _PACKED
         kind = store.data.kind(key) if is_packed else type(value)
-        if kind is _TREE_NODE or key in self._moved:  # trees are created without naming a key
+        is_moved = len(self._moved) > 0 and key in self._moved
+        if kind is _TREE_NODE or is_moved:  # trees are created without naming a key
             keys[key] = False
         elif kind is str or kind is bytes:
             keys[key] = False
