@@ -46,7 +46,7 @@ cdef class GrowingDict(dict):
         cdef Py_ssize_t size = PyDict_GET_SIZE(self)
         PyDict_SetItem(self, key, value)
         if table != dict_table_id(self):
-            self.stay()  # Python has replaced it
+            self.cancel_growth()  # Python has replaced it
         elif PyDict_GET_SIZE(self) > size:
             self.added += 1
             if self.added % KEYS_PER_STEP == 0:
@@ -66,7 +66,7 @@ cdef class GrowingDict(dict):
             dict_growth_removed(&self.growth, hash(key))
         return 0
 
-    cdef int stay(self) except -1:
+    cdef int cancel_growth(self) except -1:
         """Give up the next table, if one is being made."""
         self.generation += 1
         dict_growth_end(&self.growth)
@@ -74,8 +74,8 @@ cdef class GrowingDict(dict):
 
     cdef int swap(self, GrowingDict other) except -1:
         """Exchange contents with another dict."""
-        self.stay()
-        other.stay()
+        self.cancel_growth()
+        other.cancel_growth()
         if not dict_swap(self, other):
             mine, others = list(dict.items(self)), list(dict.items(other))
             for target, items in ((self, others), (other, mine)):
@@ -92,7 +92,7 @@ cdef class GrowingDict(dict):
         if self.growth.table is not NULL and (
             self.growth.from_table != dict_table_id(self) or self.gaps != self.count_gaps()
         ):
-            self.stay()  # a program has called methods of `dict` itself
+            self.cancel_growth()  # a program has called methods of `dict` itself
         if self.growth.table is NULL and dict_growth_is_due(self):
             dict_growth_begin(&self.growth, self)
             self.gaps = self.count_gaps()

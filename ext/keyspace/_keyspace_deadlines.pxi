@@ -44,13 +44,12 @@ cdef class Deadlines(DeadlineTable):
     def __setitem__(self, key, deadline, /):
         cdef KeyTracker tracker = self.tracker
         tracker.check_change(key)
-        if tracker.keeping() and not (is_name(key) and nature(deadline) == PLAIN):
+        if tracker.in_write_handler() and not (is_name(key) and nature(deadline) == PLAIN):
             tracker.stored.checker.settle(key, deadline)  # raises TypeError
         self.put(plain_name(key), deadline)
-        if tracker.noting():
-            tracker.write(key)
-            if tracker.touched_keys is not None:
-                tracker.touched_keys[key] = True
+        if tracker.is_recording():
+            tracker.note_write(key)
+            tracker.note_assignment(key)
 
     def __delitem__(self, key, /):
         if not self.discard(key):
@@ -65,8 +64,8 @@ cdef class Deadlines(DeadlineTable):
             return False
         self.tracker.check_change(key)
         self.remove_at(number)
-        if self.tracker.noting():
-            self.tracker.write(key)
+        if self.tracker.is_recording():
+            self.tracker.note_write(key)
         return True
 
     def take_all(self, /):
@@ -77,6 +76,6 @@ cdef class Deadlines(DeadlineTable):
 
     def exchange(self, Deadlines other not None, /):
         """Swap contents. The caller has just done that with the values, so it is allowed to."""
-        self.tracker.exchange(self, other)
-        other.tracker.exchange(other, self)
+        self.tracker.note_exchange(self, other)
+        other.tracker.note_exchange(other, self)
         self.swap(other)

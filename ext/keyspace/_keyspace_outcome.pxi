@@ -139,7 +139,7 @@ cdef class OutcomeHandler:
 cdef u64 changed_keys(
     dict touched, StoredContainers stored, Keyspace data, Deadlines deadlines
 ) except? 0:
-    """The digest of what a plain handler has changed; see `KeyTracker.touched_keys`."""
+    """The digest of what a plain handler has changed; see `WriteNotes.touched_keys`."""
     cdef u64 total = 0
     cdef u64 now
     cdef PyObject* found

@@ -49,7 +49,7 @@ cdef inline int expose(Keyspace data, object key, object value) except -1:
 
 
 cdef int mark_exposed(Keyspace data, object key, object value) except -1:
-    if data.tracker.is_applying and data.tracker.is_stranger():
+    if data.tracker.is_applying and data.tracker.is_other_thread():
         return 0  # a command may be between `takes_raw` and its change
     if len(data.exposed) >= EXPOSED_KEYS_MAX:  # deleted keys stay in it
         data.exposed.clear()

@@ -28,6 +28,12 @@ cdef class SlotGuard:
         self.is_on = False
         self.on_change = None
 
+    cdef inline bint switch(self, bint is_on) noexcept:
+        """Suspend or resume the checks. Returns whether they were on."""
+        cdef bint was_on = self.is_on
+        self.is_on = is_on
+        return was_on
+
     cpdef check(self, object key):
         """Raise CrossSlot unless the key is in the slot."""
         if PyUnicode_Check(key):

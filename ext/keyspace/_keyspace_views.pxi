@@ -242,8 +242,8 @@ cdef class PackedView:
     cdef int save(self) except -1:
         """Store the changed bytes at the key."""
         self.data.put(self.key, self.packed)
-        if self.is_new and self.data.tracker.noting():
-            self.data.tracker.write(self.key)
+        if self.is_new and self.data.tracker.is_recording():
+            self.data.tracker.note_write(self.key)
         self.is_new = False
         return 0
 

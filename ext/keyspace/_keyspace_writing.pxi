@@ -380,29 +380,27 @@ cdef class WriteHandler:
         """Run the handler. Raises TypeError if it left a value that cannot be stored."""
         cdef KeyTracker tracker = self.tracker
         cdef StoredContainers stored = tracker.stored
-        if tracker.checks_values:  # inside another handler
+        if tracker.rules().is_in_write_handler:
             return self.run(node, words)
+        expiring = None
         if tracker.is_behind:
             self.store.prepare_for_handler()
-            tracker.expiring = self.store
+            expiring = self.store
         stored.words, stored.checker = words, self.checker
-        tracker.thread = PyThread_get_thread_ident()
-        tracker.checks_values = True
-        tracker.handler, tracker.dropped_expiries = self.name, None
-        tracker.handler_calls += 1
-        if self.outcome.is_open:
-            tracker.touched_keys = {}
+        tracker.notes.begin(self.outcome.is_open, expiring)
+        tracker.name_handler(self.name)
+        cdef Runner outer = tracker.enter(tracker.rules().in_write)
         try:
             result = self.run(node, words)
             if tracker.calls is not None:
                 tracker.calls.check_displaced()
         except BaseException as error:
-            tracker.checks_values, tracker.handler = False, None
+            tracker.leave(outer)
             if self.end(None, error):
                 self.checker.check_error(error)
                 self.checker.note_kept_changes(error)
             raise
-        tracker.checks_values, tracker.handler = False, None
+        tracker.leave(outer)
         if self.end(result, None) and isinstance(result, BaseException):
             self.checker.check_error(result)
         if not self.has_warned:
@@ -413,10 +411,10 @@ cdef class WriteHandler:
         """Returns whether the handler has changed a key, as far as its outcome tells."""
         cdef u64 changes = 0
         cdef StoredContainers stored = self.tracker.stored
-        cdef dict touched = self.tracker.touched_keys
+        cdef dict touched = self.tracker.notes.end()
         cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
-        self.tracker.touched_keys = self.tracker.calls = self.tracker.expiring = None
-        if self.tracker.dropped_expiries is not None:
+        self.tracker.end_handler()
+        if self.tracker.notes.dropped_expiries is not None:
             self.check_expiries()
         refusal = None
         try:
@@ -444,7 +442,7 @@ cdef class WriteHandler:
 
     cdef int check_expiries(self) except -1:
         """Warn if an assignment has removed a deadline, and the handler has set no new one."""
-        for key in self.tracker.dropped_expiries:
+        for key in self.tracker.notes.dropped_expiries:
             if PyDict_Contains(self.data, key) and not self.deadlines.has(key):
                 self.checker.warn_of_dropped_expiry()
                 break

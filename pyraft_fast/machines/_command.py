@@ -151,7 +151,7 @@ class MachineCommand:
         switch = self._switch
 
         def write(node: Any, words: Words) -> Any:
-            transaction.notes.check_write(method.name)  # a read may have looked this function up
+            transaction.tracker.check_write(method.name)  # a read may have looked this function up
             return run.write(node, words)
 
         def read(node: Any, words: Words) -> Any:

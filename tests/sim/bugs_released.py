@@ -73,7 +73,7 @@ RELEASED: Final[list[Bug]] = [
         "a machine's write may change the leader's `node.data`",
         (
             "machines._execution.executor:MachineExecutor._compute",
-            "transaction.notes.seal(copied)",
+            "transaction.tracker.begin_machine_write(copied)",
             "pass",
         ),
         seeds=10,

@@ -137,7 +137,7 @@ class Once:
         if isinstance(value, SURELY_NOT):
             return value
         if context.store is not self._store:  # see `record`; each database has its own waiters
-            context.store.tracker.touch((ONCE, write.session))
+            context.store.tracker.listeners.touch((ONCE, write.session))
         return self.record(write, value)
 
     def admit(self, write: NumberedWrite, words: Words) -> PackedAnswer | RawReply | None:
@@ -170,7 +170,7 @@ class Once:
             self._databases.change(SESSIONS, ONCE, partial(_record, name, number, until_ms))
         else:
             _record(name, number, until_ms, self._sessions)
-        self._store.tracker.touch((ONCE, name))  # a retry may be blocked on another node
+        self._store.tracker.listeners.touch((ONCE, name))  # a retry may be blocked on another node
         if write.command_hash:
             self._hashes[name] = write.command_hash
         else:

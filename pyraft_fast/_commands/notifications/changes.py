@@ -135,25 +135,25 @@ class KeyObservers:
         changes_in_place = not (spec.is_built_in and spec.copies)
 
         def run_on_one_key(node: Any, words: Words) -> object:
-            tracker = node.store.tracker
-            tracker.see(changes_in_place)
+            listeners = node.store.tracker.listeners
+            listeners.see(changes_in_place)
             self._is_noting = True
             try:
                 return function(node, words)
             finally:
                 self._is_noting = False
-                self.tracking.changed(tracker.take_seen())
+                self.tracking.changed(listeners.take_seen())
 
         def run(node: Any, words: Words) -> object:
-            tracker = [store.tracker for store in node.store.databases.selectable()]
-            for each in tracker:
+            listeners = [store.tracker.listeners for store in node.store.databases.selectable()]
+            for each in listeners:
                 each.see(changes_in_place)
             self._is_noting = True
             try:
                 return function(node, words)
             finally:
                 self._is_noting = False
-                seen = [each.take_seen() for each in tracker]
+                seen = [each.take_seen() for each in listeners]
                 is_known = spec.keyspace != "swap" and None not in seen
                 self.tracking.changed([key for keys in seen for key in keys] if is_known else None)
 

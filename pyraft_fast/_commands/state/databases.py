@@ -27,7 +27,7 @@ from pyraft_fast._commands.state.watches import Watches
 from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import int32
 from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
-from pyraft_fast._native._keyspace import DigestedRow, Outcome
+from pyraft_fast._native._keyspace import DigestedCommand, Outcome
 from pyraft_fast.errors import CommandError, StorageError
 
 COUNT: Final = "databases"  # the name of an entry at `SYSTEM_TARGET`
@@ -67,7 +67,7 @@ class OwnedDatabase(ScannedDatabase, Protocol):
 
 
 class _Part(NamedTuple):
-    """The attributes that `DigestedRow` needs from a bound command."""
+    """The attributes that `DigestedCommand` needs from a bound command."""
 
     name: str
     function: Callable[..., Any]
@@ -171,7 +171,7 @@ class Databases(Generic[StoreT]):
         if not self.is_digesting or store.tracker.is_digesting:
             return run(store)
         part = _Part(name_in(name, number), lambda node, words: run(store))
-        changed: T = DigestedRow(part, store.tracker, store.data, store.deadlines).function(
+        changed: T = DigestedCommand(part, store.tracker, store.data, store.deadlines).function(
             None, None
         )
         return changed
@@ -192,9 +192,11 @@ class Databases(Generic[StoreT]):
                 self.change(other.number, "flushall", lambda store: store.flush(frees_later))
 
     def take_touched(self) -> list[Any]:
-        """The combined result of `KeyTracker.take` for all stores."""
-        log = self._main.tracker.take()
-        others = {at: some for at, other in self._others.items() if (some := other.tracker.take())}
+        """The combined result of `ChangeDigest.take` for all stores."""
+        log = self._main.tracker.digest.take()
+        others = {
+            at: some for at, other in self._others.items() if (some := other.tracker.digest.take())
+        }
         for number in sorted(others, key=_order):
             log += others[number]
         return log

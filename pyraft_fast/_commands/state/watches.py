@@ -119,7 +119,7 @@ class Watches:
             known[key] = None
             self._by_key.setdefault(key, {})[watch] = None
         self._size += cost_of(new)
-        self._store.tracker.watch(self._by_key, self)
+        self._store.tracker.listeners.watch(self._by_key, self)
 
     def is_whole(self, watch: Watch) -> bool:
         """Whether none of a watch's keys has changed or expired since it began.
@@ -146,7 +146,7 @@ class Watches:
                 del self._by_key[key]
                 self._before.pop(key, None)
         if not self._keys:
-            self._store.tracker.watch(None, None)
+            self._store.tracker.listeners.watch(None, None)
 
     def of(self, incarnation: int) -> list[Watch]:
         """The watches of one node."""
@@ -161,19 +161,19 @@ class Watches:
     # Changes to keys
 
     def touched(self, key: Key) -> None:
-        """Called by `KeyTracker` when a key is set, deleted or given a new deadline."""
+        """Called by `KeyListeners` when a key is set, deleted or given a new deadline."""
         for watch in list(self._by_key.get(key, ())):
             self.end(watch)
 
     def fetched(self, key: Key, value: object) -> None:
-        """Called by `KeyTracker` when a command fetches a container that it may change in place."""
+        """Called by `KeyListeners` when a command fetches a container, which it may change."""
         if self.counts():
             held = held_by(value)
             if held is None or self._before.setdefault(key, held) != held:
                 self.touched(key)
 
     def put_back(self, key: Key, value: object) -> None:
-        """Called by `KeyTracker` when a key is assigned the object that it already holds."""
+        """Called by `KeyListeners` when a key is assigned the object that it already holds."""
         if key not in self._before or held_by(value) != self._before[key]:
             self.touched(key)
 

@@ -411,15 +411,15 @@ class Waits:
     def start_tracking(self) -> None:
         """Start recording changes to keys that have waiters."""
         for database, queues in self._queues.items():
-            self._store(database).tracker.ask(queues)
+            self._store(database).tracker.listeners.ask(queues)
 
     def stop_tracking(self) -> Keys:
         """Stop recording, and return the keys that were touched."""
         hits = {}
         for database in self._queues:
             tracker = self._store(database).tracker
-            tracker.ask(None)
-            hits[database] = tracker.take_hits()
+            tracker.listeners.ask(None)
+            hits[database] = tracker.listeners.take_hits()
         return hits
 
     def _store(self, database: int) -> Store:

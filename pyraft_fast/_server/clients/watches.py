@@ -132,7 +132,9 @@ class ClientWatches:
         if is_watched and not is_whole:
             return NIL_ARRAY
         store, applier = node.store, self._shard.applier
-        store.tracker.end(EXEC, store.data, store.deadlines)  # each write is tracked by itself
+        store.tracker.digest.end(
+            EXEC, store.data, store.deadlines
+        )  # each write is tracked by itself
         place = applier.position
         if transaction is None:
             for number, write in enumerate(writes, 1):

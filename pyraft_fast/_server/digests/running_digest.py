@@ -18,7 +18,7 @@ from collections import deque
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._native._keyspace import DigestedRow, mix
+from pyraft_fast._native._keyspace import DigestedCommand, mix
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 
 OFF: Final = "off"
@@ -87,16 +87,16 @@ class Track:
 
     def begin(self) -> None:
         """An entry that is digested is about to apply."""
-        self._store.tracker.take()
+        self._store.tracker.digest.take()
         self._store.databases.is_digesting = True
         self._removed = self._store.removed
 
-    def digested(self, command: BoundCommand) -> DigestedRow:
+    def digested(self, command: BoundCommand) -> DigestedCommand:
         """The command to run in place of `command` inside this entry."""
         digested = command.digested
         if digested is None:
             store = self._store.databases.at(command.target)
-            digested = command.digested = DigestedRow(
+            digested = command.digested = DigestedCommand(
                 command, store.tracker, store.data, store.deadlines
             )
         return digested

@@ -14,7 +14,7 @@ from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
 from pyraft_fast._commands.words import Words
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._native._keyspace import DigestedRow
+from pyraft_fast._native._keyspace import DigestedCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 
@@ -63,7 +63,7 @@ class BoundCommand(Signature):
         self.noop_score = self.noop_rest = 0
         self.estimate_reply: Callable[[Any, Any], int] | None = None
         self.estimate_least = 0
-        self.digested: DigestedRow | None = None  # the wrapper for entries that are digested
+        self.digested: DigestedCommand | None = None  # the wrapper for entries that are digested
         self.whole = self  # for a blocking command, the underlying command
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
         self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps

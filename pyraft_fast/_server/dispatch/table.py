@@ -38,7 +38,7 @@ from pyraft_fast._commands.syntax import ANY, NO_KEYS
 from pyraft_fast._commands.targets import NOWHERE, SYSTEM_TARGET, database_of, target_of, worker_of
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.commands.entries import as_bound_at, as_replayed
-from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
+from pyraft_fast._native._keyspace import DigestedCommand, OutcomeHandler, ReadHandler
 from pyraft_fast._native._raw_text import ValueFilter, decode_raw
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
@@ -90,7 +90,7 @@ class DispatchTable:
         self.known: dict[str, BoundCommand] = {}
         self.logged: dict[str, BoundCommand] = {}
         # Wrappers of `logged` for entries that are digested.
-        self.digested: dict[str, DigestedRow] = {}
+        self.digested: dict[str, DigestedCommand] = {}
         self.for_calls: dict[
             str, BoundCommand
         ] = {}  # the cache of `find_at(0, ...)`; any thread may look
@@ -385,7 +385,7 @@ class DispatchTable:
             return run
         return OutcomeHandler(name, spec.source, run, outcome).call
 
-    def cache_digested(self, name: str, digested: DigestedRow, version: int) -> None:
+    def cache_digested(self, name: str, digested: DigestedCommand, version: int) -> None:
         """Cache the digesting wrapper of a command that was looked up at `version`."""
         self._cache(self.digested, name, digested, version)
 

@@ -579,7 +579,7 @@ class Engine:
         elif not command.whole.write:  # runs inside the calling handler
             value = decode_raw(command.perform(self._host, call.words))
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
-        elif self._host.store.tracker.copier is not None:
+        elif self._host.store.tracker.in_machine_write():
             self._warn_of_refusal(MACHINES_INNER_WRITE, command.name)
             call.finish(
                 CommandError(f"a machine's write cannot send {command.name!r}: {MACHINE_ADVICE}")

@@ -44,7 +44,9 @@ cdef class Reader:
     @cython.locals(rounds=Rounds, own=ReadGroup)
     cdef ReadGroup join_noop(self, Origin origin, BoundCommand command, words, ReadGroup group)
     cpdef bint write_noop(self, Origin origin, BoundCommand command, words) except -1
-    cdef bint _answer_noop(self, Origin origin, ReadGroup group, BoundCommand command, words) except -1
+    cdef bint _answer_noop(
+        self, Origin origin, ReadGroup group, BoundCommand command, words
+    ) except -1
     cpdef sample_noop(self, BoundCommand command, words)
     cdef _try_noop(self, BoundCommand command, words)
 

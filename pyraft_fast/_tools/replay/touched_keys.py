@@ -16,8 +16,8 @@ Keys: TypeAlias = list[Any]
 def _nothing() -> int:
     """The digest of a command that changes nothing."""
     tracker = KeyTracker()
-    tracker.begin()
-    return tracker.end("", Keyspace(), Deadlines(tracker))
+    tracker.digest.begin()
+    return tracker.digest.end("", Keyspace(), Deadlines(tracker))
 
 
 UNCHANGED: Final = _nothing()
@@ -44,9 +44,9 @@ class KeyRecorder:
         """A command is about to run."""
         if self._count != len(self._databases):
             self._look_up()
-        self._own.tracker.begin()
+        self._own.tracker.digest.begin()
         for store in self._others:
-            store.tracker.begin()
+            store.tracker.digest.begin()
 
     def _look_up(self) -> list[Store]:
         """Refresh the list of databases and return the new ones."""
@@ -62,9 +62,9 @@ class KeyRecorder:
     def digest(self, name: str) -> int:
         """Finish tracking, and return a 64-bit digest of the changes."""
         own = self._own
-        total = own.tracker.end(name, own.data, own.deadlines)
+        total = own.tracker.digest.end(name, own.data, own.deadlines)
         for store in self._others:
-            word = store.tracker.end("", store.data, store.deadlines)
+            word = store.tracker.digest.end("", store.data, store.deadlines)
             if word != UNCHANGED:
                 total = mix(total, mix(digest(store.number), word))
         for store in self._entered():
@@ -80,8 +80,8 @@ class KeyRecorder:
         fetched: Keys = []
         is_known = True
         for store in self.stores:
-            touched = store.tracker.touched(store.data)
-            store.tracker.end("", store.data, store.deadlines)
+            touched = store.tracker.digest.touched(store.data)
+            store.tracker.digest.end("", store.data, store.deadlines)
             if touched is None:
                 is_known = False
                 continue

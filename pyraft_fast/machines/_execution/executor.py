@@ -125,7 +125,7 @@ class MachineExecutor(Executor):
         transaction = self._transaction
         name = words[0]
         find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
-        transaction.notes.seal(copied)
+        transaction.tracker.begin_machine_write(copied)
         try:
             if find is None:
                 answer: object = self.steps.compute_switch(words)
@@ -134,7 +134,7 @@ class MachineExecutor(Executor):
             else:
                 answer = find(words).write(None, words)
         finally:
-            transaction.notes.unseal()
+            transaction.tracker.end_machine_write()
         if type(answer) is Wait:
             return wait_result(answer)
         if find is not None and not is_small(answer):
@@ -167,7 +167,7 @@ class MachineExecutor(Executor):
         self._transaction.captured = None
         self._transaction.end()  # the interruption may have struck while it cleaned up
         with contextlib.suppress(RuntimeError):
-            self._transaction.notes.unseal()
+            self._transaction.tracker.end_machine_write()
         return error_result(error, pack_error(error))
 
     # Applying

@@ -250,11 +250,11 @@ class CommandRun:
         transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
-            transaction.notes.seal(copied)
+            transaction.tracker.begin_machine_write(copied)
             try:
                 value = self.answer(self.call(words))
             finally:
-                transaction.notes.unseal()
+                transaction.tracker.end_machine_write()
             has_changes = transaction.settle()
             self._check_bindings(self.bindings)
             return NotImplemented if has_changes else value

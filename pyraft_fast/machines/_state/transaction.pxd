@@ -14,7 +14,7 @@ cdef Py_ssize_t LARGE_BYTES_MIN
 cdef class MachineTransaction:
     cdef public object store
     cdef public object databases
-    cdef public object notes
+    cdef public object tracker
     cdef public object outcome
     cdef public str command
     cdef public bint is_open

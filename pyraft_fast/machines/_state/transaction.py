@@ -88,7 +88,7 @@ class MachineTransaction:
     ) -> None:
         self.store = store  # database 0 of the node
         self.databases = store.databases
-        self.notes = store.tracker
+        self.tracker = store.tracker
         # The level at which the last command began, and its rules.
         self.level = 0
         self.rules = rules_of(self.level)
@@ -160,7 +160,7 @@ class MachineTransaction:
 
     def is_replicated_write(self) -> bool:
         """Whether every node runs this write: a plain handler calls it, or it is in an old log."""
-        return self.is_write and (self.notes.is_applying or not self.rules.computes_writes)
+        return self.is_write and (self.tracker.is_applying or not self.rules.computes_writes)
 
     def end(self) -> None:
         """Finish the command, and drop its copies."""
@@ -614,7 +614,7 @@ class StoreView:
         """Begin with changes from the log that remove all earlier items, and then set `kept`."""
         transaction = self.transaction
         flushes = transaction.rules.flushes_tables
-        if not flushes or transaction.feed is not None or asked(transaction.notes):
+        if not flushes or transaction.feed is not None or asked(transaction.tracker):
             self.removed.update(self.data)  # so that `take` reports each of them
             self.changes.update(dict.fromkeys(filterfalse(kept.__contains__, self.data)))
         if flushes:
@@ -668,12 +668,12 @@ class StoreView:
 
     def touched(self, names: Iterable[str]) -> None:
         """Wake the callers that wait for these items."""
-        notes = self.transaction.notes
-        if not asked(notes):
+        tracker = self.transaction.tracker
+        if not asked(tracker):
             return
         for name in names:
-            notes.touch(self.key)
-            notes.touch((self.title, name))
+            tracker.listeners.touch(self.key)
+            tracker.listeners.touch((self.title, name))
 
     def expired(self, name: str) -> None:
         """Report an expired item to views, the change feed and blocked callers."""

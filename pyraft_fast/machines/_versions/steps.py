@@ -68,7 +68,7 @@ class MigrationSteps:
         if self._commands is not None:
             if lineage is not None:
                 lineage.stop_views()
-                store.tracker.touch(lineage.version_key)
+                store.tracker.listeners.touch(lineage.version_key)
             if self._transaction.feed is not None:
                 self._transaction.feed.replaced()
             commands = {**store.agreement.commands}

@@ -35,8 +35,8 @@ def node_at(level: int) -> FakeNode:
 
 def digested(node: FakeNode, command: list[str]) -> tuple[Any, int]:
     store = node.store
-    store.tracker.begin()
-    return ours(node, command), store.tracker.end(command[0], store.data, store.deadlines)
+    store.tracker.digest.begin()
+    return ours(node, command), store.tracker.digest.end(command[0], store.data, store.deadlines)
 
 
 def string_command(rng: Random, size: int) -> list[str]:

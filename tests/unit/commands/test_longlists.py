@@ -179,9 +179,9 @@ def test_commands_answer_as_for_a_list_of_a_program(seed: int) -> None:
         )  # fmt: skip
         seen = []
         for node in nodes:
-            node.store.tracker.begin()
+            node.store.tracker.digest.begin()
             reply = shown(node.ask(*command))
-            digest = node.store.tracker.end(command[0], node.data, node.store.deadlines)
+            digest = node.store.tracker.digest.end(command[0], node.data, node.store.deadlines)
             seen.append((reply, digest))
         assert seen[0] == seen[1], command
     assert list(nodes[0].store.dump_items()) == list(nodes[1].store.dump_items())

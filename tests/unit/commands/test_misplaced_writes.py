@@ -30,11 +30,11 @@ def as_read(node: FakeNode, function: Any, words: list[Any]) -> None:
 
 
 def as_machine(node: FakeNode, function: Any, words: list[Any]) -> None:
-    node.store.tracker.seal(copied)
+    node.store.tracker.begin_machine_write(copied)
     try:
         function(node, words)
     finally:
-        node.store.tracker.unseal()
+        node.store.tracker.end_machine_write()
 
 
 @pytest.mark.parametrize("warm_max", [0, 4096])

@@ -257,10 +257,10 @@ def test_packed_values_tell_their_code_and_nothing_else() -> None:
 def run_noted(node: FakeNode, command: Command) -> tuple[Any, int, Any]:
     """Run a command, and return its reply, the digest of its changes and the touched keys."""
     store = node.store
-    store.tracker.begin()
+    store.tracker.digest.begin()
     reply = shown(node.ask(*command))
-    touched = store.tracker.touched(store.data)
-    return reply, store.tracker.end(command[0], store.data, store.deadlines), touched
+    touched = store.tracker.digest.touched(store.data)
+    return reply, store.tracker.digest.end(command[0], store.data, store.deadlines), touched
 
 
 @pytest.mark.parametrize("seed", sample(1, range(10)))
@@ -352,11 +352,11 @@ def test_programs_see_the_same_whatever_lies_packed(seed: int) -> None:
         seen = []
         for program in programs:
             store = program.store
-            store.tracker.begin()
+            store.tracker.digest.begin()
             try:
                 answer = writing(program.do, store)(program, ["do", *"klmno"])
             except Exception as error:
                 answer = f"{type(error).__name__}: {error}"
-            digest = store.tracker.end("do", store.data, store.deadlines)
+            digest = store.tracker.digest.end("do", store.data, store.deadlines)
             seen.append((str(answer).split(" at 0x")[0], digest, snapshot_of(store)))
         assert seen[0] == seen[1] == seen[2], f"turn {turn}"

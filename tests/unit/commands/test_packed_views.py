@@ -92,17 +92,18 @@ class WideDealer(Dealer):
 def observed(node: FakeNode, command: Command, is_digested: bool) -> list[Any]:
     """Run a command, and return all that others can see of it."""
     store, notes = node.store, node.store.tracker
-    notes.see(True)
+    notes.listeners.see(True)
     if is_digested:
-        notes.begin()
+        notes.digest.begin()
     try:
         reply = node.ask(*command)
     except (TypeError, AttributeError) as error:  # a word that is no str
         reply = type(error).__name__
-    digest = notes.end(command[0], store.data, store.deadlines) if is_digested else None
+    digest = notes.digest.end(command[0], store.data, store.deadlines) if is_digested else None
     return [
-        type(reply), shown(reply), encode(reply, 2), encode(reply, 3), digest, notes.take_seen(),
-        notes.take_hits(), store.watches.dump(), repr(list(store.dump_items())),
+        type(reply), shown(reply), encode(reply, 2), encode(reply, 3), digest,
+        notes.listeners.take_seen(),
+        notes.listeners.take_hits(), store.watches.dump(), repr(list(store.dump_items())),
     ]  # fmt: skip
 
 
@@ -112,7 +113,7 @@ def test_views_do_what_unpacked_collections_do(family: Any, seed: int) -> None:
     dealer, rng = WideDealer(seed), Random(seed)
     nodes = viewing, _ = [node_with(warm_max, LEVEL - seed % LEVEL) for warm_max in (0, -1)]
     for node in nodes:
-        node.store.tracker.ask({"a": None})
+        node.store.tracker.listeners.ask({"a": None})
     changed_views = 0
     for turn in range(600):
         command = rng.choices([family, generic, WideDealer.rare], [30, 1, 2])[0](dealer)

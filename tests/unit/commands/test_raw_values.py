@@ -87,10 +87,10 @@ def holds_raw(value: Any) -> bool:
 def effects(node: FakeNode, words: list[Any]) -> tuple[object, ...]:
     """The reply of a command, and everything about it that nodes compare."""
     store = node.store
-    store.tracker.begin()
+    store.tracker.digest.begin()
     handler = OutcomeHandler("", BUILT_IN, lambda _, words: node.ask(*words), store.outcome)
     reply = handler.call(node, words)
-    digest = store.tracker.end("", store.data, store.deadlines)
+    digest = store.tracker.digest.end("", store.data, store.deadlines)
     assert not has_raw(reply) or SPECS[words[0]].entry[0] is not SPECS[words[0]].function
     reply = None if isinstance(reply, Wait) else reply
     assert encode(decode_raw(reply), 3) == encode(reply, 3)

@@ -35,11 +35,11 @@ def test_a_caller_waits_for_what_its_command_has_looked_at(run: Bench) -> None:
     nothing = run("stock.await_some", "ink", "5")
     assert isinstance(nothing, Wait)
     notes = run.node.store.tracker
-    notes.ask(dict.fromkeys(nothing.keys))
+    notes.listeners.ask(dict.fromkeys(nothing.keys))
     run("stock.put", "pen", "1")
-    assert not notes.take_hits(), "another item"
+    assert not notes.listeners.take_hits(), "another item"
     run("stock.put", "ink", "1")
-    assert notes.take_hits()
+    assert notes.listeners.take_hits()
     assert run("stock.await_some", "ink", "5") == 1
 
 
@@ -48,14 +48,14 @@ def test_a_new_end_is_no_change_and_belongs_to_its_command_alone(run: Bench) -> 
     run("stock.put", "ink", "1")
     nothing = run("stock.await_some", "pen", "5", "2")
     notes = run.node.store.tracker
-    notes.ask(dict.fromkeys(nothing.keys))
+    notes.listeners.ask(dict.fromkeys(nothing.keys))
     run("stock.forget", "pen", "10")
     run("stock.forget", "pen", "10")
-    assert not notes.take_hits()
+    assert not notes.listeners.take_hits()
     assert run("stock.put", "ink", "0") == 1
     run.time_ms += 10_000
     assert run("stock.await_some", "ink", "0") == 1
-    assert notes.take_hits(), "it came to its end"
+    assert notes.listeners.take_hits(), "it came to its end"
 
 
 def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:

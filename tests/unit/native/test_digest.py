@@ -23,7 +23,14 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.types.sets import SetReply
 from pyraft_fast._native import _entry
-from pyraft_fast._native._keyspace import Deadlines, DigestedRow, Keyspace, KeyTracker, digest, mix
+from pyraft_fast._native._keyspace import (
+    Deadlines,
+    DigestedCommand,
+    Keyspace,
+    KeyTracker,
+    digest,
+    mix,
+)
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from tests.support.twins import digest_twin
 
@@ -276,7 +283,7 @@ def test_random_commands_are_noted_as_the_twin_notes_them(seed: int) -> None:
         book.written.clear()
         book.fetched.clear()
         book.cleared = False
-        notes.begin()
+        notes.digest.begin()
         for _ in range(chooser.randint(0, 5)):
             step, key = chooser.choice(sorted(STEPS)), chooser.choice("abcd")
             got = STEPS[step](data, key, rng)
@@ -284,7 +291,7 @@ def test_random_commands_are_noted_as_the_twin_notes_them(seed: int) -> None:
             assert got is data or got == wanted, step
             if chooser.random() < 0.2:
                 deadlines[key] = told_deadlines[key] = number
-        ended = notes.end("name", data, deadlines)
+        ended = notes.digest.end("name", data, deadlines)
         assert ended == book.end("name", told, told_deadlines)
         assert dict(data) == dict(told)
 
@@ -296,9 +303,9 @@ def test_all_touched_keys_are_seen_in_order(changes_in_place: bool) -> None:
     data.update(a="x", b=[1], c=[2])
 
     def seen(work: Callable[[], object]) -> list[Any] | None:
-        notes.see(changes_in_place)
+        notes.listeners.see(changes_in_place)
         work()
-        return notes.take_seen()
+        return notes.listeners.take_seen()
 
     assert seen(lambda: (data.get("a"), data.pop("none", None))) == []
     assert seen(lambda: (data.update(z=1, a=2), deadlines.__setitem__("b", 1))) == ["z", "a", "b"]
@@ -312,10 +319,10 @@ def command(work: Callable[[Store], Any], name: str = "do") -> int:
     store = Store()
     store.data.update(kept="x", list=[1, 2], big=dict.fromkeys(range(1000)))
     store.deadlines["kept"] = 5
-    store.tracker.begin()
+    store.tracker.digest.begin()
     work(store)
     given: Any = (store.data, store.deadlines)
-    return store.tracker.end(name, *given)
+    return store.tracker.digest.end(name, *given)
 
 
 NOTHING = command(lambda store: None)
@@ -402,14 +409,14 @@ def test_a_noted_handler_is_logged_by_name_and_effect() -> None:
         return "done"
 
     row = BoundCommand("put", put, 0, 9, {})
-    noted = DigestedRow(row, store.tracker, store.data, store.deadlines)
+    noted = DigestedCommand(row, store.tracker, store.data, store.deadlines)
     assert noted.name == "put" and noted.failure == row.failure
     assert noted.function(None, ["put", "good"]) == "done"
     for _ in range(2):
         with pytest.raises(ValueError, match="at 0x"):
             noted.function(None, ["put", "bad"])
-    names, digests = (log := store.tracker.take())[::2], log[1::2]
-    assert names == ["put"] * 3 and store.tracker.take() == []
+    names, digests = (log := store.tracker.digest.take())[::2], log[1::2]
+    assert names == ["put"] * 3 and store.tracker.digest.take() == []
     assert digests[0] != digests[1] == digests[2], "an error counts by its type"
 
 
@@ -420,9 +427,9 @@ def test_rebuilding_the_heap_of_deadlines_does_not_alter_the_digest() -> None:
         store = Store()
         for number in range(5000 + earlier):
             store.set_deadline(f"k{number % 5000}", 1_000 + number % 5000)
-        store.tracker.begin()
+        store.tracker.digest.begin()
         store.set_deadline("k0", 9_000)
-        return store.tracker.end("do", store.data, store.deadlines)
+        return store.tracker.digest.end("do", store.data, store.deadlines)
 
     digests = {refreshed(earlier) for earlier in (0, 5_063, 5_064, 5_065)}
     assert len(digests) == 1
@@ -434,10 +441,10 @@ def test_accesses_from_other_threads_do_not_alter_the_digest() -> None:
     store.data.update(dict.fromkeys(range(5000), "x"), list=[1])
     digests = []
     for look in (lambda: None, lambda: store.data.items(), lambda: store.data["list"].append(2)):
-        store.tracker.begin()
+        store.tracker.digest.begin()
         store.data["key"] = "value"
         other = threading.Thread(target=look)
         other.start()
         other.join()
-        digests.append(store.tracker.end("do", store.data, store.deadlines))
+        digests.append(store.tracker.digest.end("do", store.data, store.deadlines))
     assert len(set(digests)) == 1

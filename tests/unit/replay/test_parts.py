@@ -55,14 +55,14 @@ def test_changed_keys_are_told_apart_from_keys_that_were_only_read() -> None:
     notes = KeyTracker()
     data = Keyspace(notes)
     data.update(text="a", one=[1], other=[2], gone=3)
-    notes.begin()
+    notes.digest.begin()
     assert data["text"] == "a"
     data["one"].append(1)
     assert data["other"] == [2]
     del data["gone"]
     data["new"] = {}
-    assert notes.touched(data) == (["gone", "new", "one"], ["other"])
-    notes.begin()
+    assert notes.digest.touched(data) == (["gone", "new", "one"], ["other"])
+    notes.digest.begin()
     data.clear()
-    assert notes.touched(data) is None
-    notes.end("clear", data, Deadlines(notes))
+    assert notes.digest.touched(data) is None
+    notes.digest.end("clear", data, Deadlines(notes))

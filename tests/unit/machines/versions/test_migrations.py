@@ -169,9 +169,9 @@ def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> Non
     until = run.node.machines.reading(Second, lambda m: m.places["s1"].cents, (None, None))
     whole = run.node.machines.reading(Second, lambda m: len(m.places))
     assert isinstance(until(), Wait)
-    run.store.tracker.ask(dict.fromkeys(until().keys))
+    run.store.tracker.listeners.ask(dict.fromkeys(until().keys))
     switch(run)
-    assert run.store.tracker.take_hits()
+    assert run.store.tracker.listeners.take_hits()
     assert until() == 100
     with pytest.raises(TryAgain):
         whole()

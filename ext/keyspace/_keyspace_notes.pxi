@@ -1,0 +1,55 @@
+# Collects what a program's write handler touches, for `WriteHandler`. Included by _keyspace.pyx.
+
+
+@cython.final
+cdef class WriteNotes:
+    """The notes of one run, from `begin` to `end`. Its `node.call`s are not among them."""
+
+    # For the run's outcome, or None if that is not recorded. A key has True if it was assigned a
+    # new value, False after any other change, or else the digest of the container that was fetched.
+    cdef dict touched_keys
+    cdef set dropped_expiries  # the keys whose deadlines its assignments have removed, or None
+    cdef object expiring  # the store, if expired keys were left in it when the run began
+
+    cdef inline int begin(self, bint has_outcome, object expiring) except -1:
+        self.touched_keys = {} if has_outcome else None
+        self.dropped_expiries = None
+        self.expiring = expiring
+        return 0
+
+    cdef inline dict end(self):
+        """Returns `touched_keys`. `dropped_expiries` stays until the next run."""
+        cdef dict touched_keys = self.touched_keys
+        self.touched_keys = self.expiring = None
+        return touched_keys
+
+    cdef inline int note_assignment(self, object key) except -1:
+        if self.touched_keys is not None:
+            self.touched_keys[key] = True
+        return 0
+
+    cdef inline int note_change(self, object key) except -1:
+        if self.touched_keys is not None and self.touched_keys.get(key) is not True:
+            self.touched_keys[key] = False
+        return 0
+
+    cdef inline int note_fetch(self, object key, object value, StoredContainers stored) except -1:
+        if self.touched_keys is not None and key not in self.touched_keys:
+            self.touched_keys[key] = in_place_digest(value, stored)
+        return 0
+
+    cdef int note_clear(self) except -1:
+        if self.touched_keys is not None:
+            self.touched_keys = {_nothing: False}
+        return 0
+
+    cdef int note_dropped_expiry(self, object key) except -1:
+        if self.dropped_expiries is None:
+            self.dropped_expiries = set()
+        self.dropped_expiries.add(key)
+        return 0
+
+    cdef int forget_dropped_expiry(self, object key) except -1:
+        if self.dropped_expiries is not None:
+            self.dropped_expiries.discard(key)
+        return 0

@@ -1,0 +1,137 @@
+# Keeps code that runs on one node from changing the data in place. Included by _keyspace.pyx.
+#
+# The keyspace can refuse `data["a"] = 1`, but does not see `data["a"].append(1)`. So such code gets
+# copies of containers, and an error afterwards if it has changed one. Within a command, a key
+# always gives the same copy.
+
+cdef enum:
+    CHECK_EVERY = 16  # one in this many runs of a read handler is checked
+    READ_COPY_MAX = 256  # elements of a value, nested ones included, that a read gets as a copy
+
+
+@cython.final
+cdef class ReadCopies:
+    """The copies that the running read handler has got. Only small values are copied."""
+
+    cdef object copier  # copies what is no plain container
+    cdef dict by_key
+
+    def __cinit__(self):
+        self.by_key = {}
+
+    cdef object get(self, object key, object value, ChangeDigest digest):
+        cdef Py_ssize_t left = READ_COPY_MAX
+        if key in self.by_key:
+            return self.by_key[key]
+        copy = copy_of(value, &left, self.copier)
+        if PyDict_Size(self.by_key) < KEYS_MAX:
+            self.by_key[key] = copy
+            # `items()` has digested the original, and a copy lacks the deadlines of its fields.
+            if type(copy) is not type(value):
+                digest.note_copy(key, copy)
+        return copy
+
+    cdef inline object end(self, Keyspace data, ChangeDigest digest):
+        """Drop the copies. Returns a key that `digest` has found changed, or `_nothing`."""
+        changed = digest.end_read(data, self.by_key) if digest.is_on else _nothing
+        if PyDict_Size(self.by_key):
+            PyDict_Clear(self.by_key)
+        return changed
+
+
+@cython.final
+cdef class MachineCopies:
+    """The copies that a machine's running write has got. All are whole, and all are checked."""
+
+    cdef object copier
+    cdef dict by_key  # key -> its copy, and the digest of that
+
+    def __cinit__(self):
+        self.by_key = {}
+
+    cdef inline void begin(self, object copier) noexcept:
+        self.copier = copier
+
+    cdef object get(self, object key, object value, bint has_plain_lists):
+        if key not in self.by_key:
+            copy = self.copier(value)
+            if has_plain_lists and isinstance(copy, deque):
+                copy = list(copy)
+            self.by_key[key] = copy, checked(copy)
+        return self.by_key[key][0]
+
+    cdef inline int end(self) except -1:
+        """Drop the copies. Raises RuntimeError if one has been changed."""
+        if self.by_key:
+            copies, self.by_key = self.by_key, {}
+            for key, (copy, before) in copies.items():
+                if checked(copy) != <u64>before:
+                    refuse_machine(key)
+        return 0
+
+
+class _ReadOnlyList(list):
+    """A copy of a stored list, for code that may not change it."""
+
+    __slots__ = ()
+
+    def __reduce__(self):
+        return list, (list(self),)
+
+    def append(self, *args, **kwargs):
+        refuse("a list")
+
+    clear = extend = insert = pop = remove = reverse = sort = append
+    __setitem__ = __delitem__ = __iadd__ = __imul__ = append
+
+
+@cython.final
+cdef class ReadHandler:
+    """Wraps a program's read. Only a plain handler has a `name`; a machine's read has None.
+
+    In-place changes are reported in the first run, and then in every 16th.
+
+    `call` replaces its function, because Python calls a bound method faster than an object.
+    """
+
+    cdef object run
+    cdef KeyTracker tracker
+    cdef Keyspace data
+    cdef object name
+    cdef unsigned long long runs
+    cdef bint has_warned  # of its answer
+
+    def __init__(self, run, KeyTracker tracker not None, Keyspace data, copier, name=None, /):
+        self.name = name
+        self.run = run
+        self.tracker = tracker
+        self.data = data
+        self.runs = 0
+        tracker.read_copies.copier = copier
+
+    def call(self, node, words, /):
+        """Run the handler. Raises RuntimeError if it changed anything."""
+        cdef KeyTracker tracker = self.tracker
+        if tracker.digest.is_on or tracker.rules().is_read:  # inside another handler
+            return self.run(node, words)
+        cdef bint is_outermost = tracker.handler is None
+        if self.runs % CHECK_EVERY == 0:
+            tracker.digest.begin()
+        self.runs += 1
+        cdef Runner outer = tracker.enter(tracker.rules().in_read)
+        if is_outermost:
+            tracker.name_handler(self.name)
+        try:
+            answer = self.run(node, words)
+            if is_outermost and self.name is not None and not self.has_warned:
+                self.has_warned = warn_of_inner_true(tracker, self.name, answer)
+            return answer
+        finally:
+            tracker.leave(outer)
+            if is_outermost:
+                tracker.end_handler()
+            key = tracker.read_copies.end(self.data, tracker.digest)
+            if key is not _nothing:
+                raise RuntimeError(
+                    f"it reads (flag 'r') and changed {shown(key)}: copy the value first"
+                )

@@ -1,0 +1,360 @@
+# Decides what the running code may change, and reports what it touches. Included by _keyspace.pyx.
+#
+# All nodes must have the same data. So only code that every node runs may change them, and only to
+# values that survive a snapshot. One state, the `Runner`, says whose code is running:
+#
+#   BUILT_IN_CODE ──► WRITE_HANDLER ──► READ_IN_WRITE   a write handler requests a read
+#           │               └─────────► BUILT_IN_CODE   it uses `node.call`
+#           ├───────► READ_HANDLER
+#           └───────► MACHINE_WRITE
+#
+# Each arrow is an `enter`, which the caller undoes with `leave` in a `finally` block. The caller
+# holds the data lock. The state holds only for the thread that has entered it, since others may
+# read the data while a handler releases the GIL.
+
+cdef enum Runner:
+    BUILT_IN_CODE  # our own commands, or no command
+    WRITE_HANDLER  # a program's; every node runs it
+    READ_HANDLER  # a program's or a machine's; one node runs it
+    READ_IN_WRITE  # the same inside a write handler, where every node runs it
+    MACHINE_WRITE  # one node runs it, and its own state is not in this keyspace
+    RUNNER_COUNT
+
+cdef struct Rules:
+    bint may_change  # set or remove a key or a deadline
+    bint is_in_write_handler  # what it leaves in the data is checked; see _keyspace_writing.pxi
+    bint is_read
+    Runner in_read  # the state when it runs a read,
+    Runner in_write  # a write handler,
+    Runner in_call  # or `node.call`
+
+cdef Rules RULES[<int> RUNNER_COUNT]
+RULES[<int> BUILT_IN_CODE] = Rules(
+    may_change=True, is_in_write_handler=False, is_read=False,
+    in_read=READ_HANDLER, in_write=WRITE_HANDLER, in_call=BUILT_IN_CODE,
+)
+RULES[<int> WRITE_HANDLER] = Rules(
+    may_change=True, is_in_write_handler=True, is_read=False,
+    in_read=READ_IN_WRITE, in_write=WRITE_HANDLER, in_call=BUILT_IN_CODE,
+)
+RULES[<int> READ_HANDLER] = Rules(
+    may_change=False, is_in_write_handler=False, is_read=True,
+    in_read=READ_HANDLER, in_write=READ_IN_WRITE, in_call=READ_HANDLER,
+)
+RULES[<int> READ_IN_WRITE] = Rules(
+    may_change=False, is_in_write_handler=True, is_read=True,
+    in_read=READ_IN_WRITE, in_write=READ_IN_WRITE, in_call=READ_HANDLER,
+)
+RULES[<int> MACHINE_WRITE] = Rules(
+    may_change=False, is_in_write_handler=False, is_read=False,
+    in_read=MACHINE_WRITE, in_write=MACHINE_WRITE, in_call=MACHINE_WRITE,
+)
+
+
+@cython.final
+cdef class KeyTracker:
+    """Guards the `Keyspace` and the `Deadlines` of one database.
+
+    They call `use_key` before they look at a key, and `check_change` before they change one.
+    If `is_recording`, they then report it with a `note_` method.
+    """
+
+    cdef Runner runner
+    cdef unsigned long thread  # the runner's
+    cdef Runner before_machine  # the state that `end_machine_write` goes back to
+
+    # While a node runs, only its serving thread may change the data, and only in a command.
+    cdef unsigned long owner  # that thread, or 0
+    cdef object is_in_programs  # tells whether it runs a task or callback of the program
+    cdef public bint is_applying  # an entry or a snapshot, which saves that call
+
+    # The plain handler that is running.
+    cdef readonly object handler  # its name, or None
+    cdef readonly u64 handler_calls  # tells one long call from many short ones
+    cdef object calls  # runs its `node.call`s, or None before the first
+
+    # The parts, each of which has a file of its own.
+    cdef readonly SlotGuard guard  # keeps a handler in its slot
+    cdef readonly StoredContainers stored  # checks the values of a write handler
+    cdef WriteNotes notes  # the keys that it has touched
+    cdef ReadCopies read_copies
+    cdef MachineCopies machine_copies
+    cdef readonly ChangeDigest digest  # for comparing nodes
+    cdef readonly KeyListeners listeners  # blocked clients, watches and caches
+
+    # The store sets these.
+    cdef public bint is_behind  # more keys have expired than the last entry removed
+    cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
+    cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.handed`
+    cdef public object on_inner_true  # gets the name of a handler whose answer holds a True
+
+    def __cinit__(self):
+        self.runner = BUILT_IN_CODE
+        self.guard = SlotGuard()
+        self.stored = StoredContainers()
+        self.notes = WriteNotes()
+        self.read_copies = ReadCopies()
+        self.machine_copies = MachineCopies()
+        self.digest = ChangeDigest()
+        self.listeners = KeyListeners()
+
+    def share_guard(self, KeyTracker other not None, /):
+        """Use the guard of another database."""
+        self.guard = other.guard
+
+    def reserve(self, is_in_programs, /):
+        """Let only this thread change the data, or with None, all threads again."""
+        self.owner = 0 if is_in_programs is None else PyThread_get_thread_ident()
+        self.is_in_programs = is_in_programs
+
+    # The state
+
+    cdef inline Runner enter(self, Runner runner) noexcept:
+        """Returns the state to pass to `leave`."""
+        cdef Runner outer = self.runner
+        self.runner = runner
+        self.thread = PyThread_get_thread_ident()
+        return outer
+
+    cdef inline void leave(self, Runner outer) noexcept:
+        self.runner = outer
+
+    cdef inline const Rules* rules(self) noexcept:
+        return &RULES[<int> self.runner]
+
+    cdef inline Runner runner_here(self) noexcept:
+        """The state for the calling thread."""
+        if self.runner == BUILT_IN_CODE or self.thread != PyThread_get_thread_ident():
+            return BUILT_IN_CODE
+        return self.runner
+
+    cdef inline bint in_write_handler(self) noexcept:
+        return RULES[<int> self.runner_here()].is_in_write_handler
+
+    cpdef bint in_machine_write(self) noexcept:
+        """Whether this thread runs a machine's write."""
+        return self.runner_here() == MACHINE_WRITE
+
+    def begin_machine_write(self, copier, /):
+        """Keep this thread from changing anything. It gets containers through `copier`."""
+        cdef Runner outer = self.enter(MACHINE_WRITE)
+        if outer != MACHINE_WRITE:
+            self.before_machine = outer
+        self.machine_copies.begin(copier)
+
+    def end_machine_write(self, /):
+        """Raises RuntimeError if a copy was changed. After an interruption, it may be repeated."""
+        if self.runner == MACHINE_WRITE:
+            self.leave(self.before_machine)
+        self.machine_copies.end()
+
+    # Plain handlers
+
+    cdef inline void name_handler(self, object name) noexcept:
+        self.handler = name
+        self.handler_calls += 1
+
+    cdef inline void end_handler(self) noexcept:
+        self.handler = None
+        self.calls = None
+
+    cpdef bint runs_handler(self):
+        """Whether this thread is inside a plain handler."""
+        if self.handler is None or self.runner == MACHINE_WRITE:
+            return False
+        return self.thread == PyThread_get_thread_ident()
+
+    def call(self, make_run, node, words, /):
+        """Run a handler's `node.call`, or return NotImplemented outside a handler.
+
+        At its first call, `make_run(node, may_write)` gives the object that performs them all.
+        """
+        if not self.runs_handler():
+            return NotImplemented
+        if self.calls is None:
+            self.calls = make_run(node, self.rules().is_in_write_handler)
+        cdef Runner outer = self.enter(self.rules().in_call)
+        cdef bint was_on = self.guard.switch(False)  # the gate checks the command instead
+        try:
+            return self.calls.perform(words)
+        finally:
+            self.guard.switch(was_on)
+            self.leave(outer)
+
+    def has_lent(self, key, /):
+        """Whether the running handler has fetched or assigned the container at this key."""
+        return key in self.stored.fetched or key in self.stored.placed
+
+    def confirm_no_expiry(self, key, /):
+        """The running handler has said that this key is not to expire, so it needs no warning."""
+        self.notes.forget_dropped_expiry(key)
+
+    # Before a key is used. A write handler must not see one that has expired.
+
+    cdef inline int use_key(self, object key) except -1:
+        self.guard.read(key)
+        return self.expire(key)
+
+    cdef int use_all_keys(self) except -1:
+        self.guard.walk()
+        return self.expire(_nothing)
+
+    def expire_key(self, key, /):
+        """Call this before a handler reads or changes the deadline of a key."""
+        self.expire(key)
+
+    def expire_all(self, /):
+        """The same for all keys. Raises CrossSlot in a group."""
+        self.use_all_keys()
+
+    cdef inline int expire(self, object key) except -1:
+        if self.is_behind and self.notes.expiring is not None and self.in_write_handler():
+            self.remove_expired(key)
+        return 0
+
+    cdef int remove_expired(self, object key) except -1:
+        """Remove a key if it has expired, or with `_nothing` all that have."""
+        cdef Runner outer = self.enter(BUILT_IN_CODE)  # that is no change by the handler
+        try:
+            if key is _nothing:
+                self.notes.expiring.catch_up()
+            else:
+                self.notes.expiring.remove_if_due(key)
+        finally:
+            self.leave(outer)
+        return 0
+
+    # Before a change
+
+    cdef inline bint is_other_thread(self) noexcept:
+        """Whether the data belong to another thread than the caller's."""
+        return self.owner != 0 and self.owner != PyThread_get_thread_ident()
+
+    cdef inline bint may_change(self) noexcept:
+        return RULES[<int> self.runner_here()].may_change and not self.is_other_thread()
+
+    cdef inline int check_change(self, object what) except -1:
+        """Raise RuntimeError or CrossSlot unless the caller may set or remove this key."""
+        if not self.may_change():
+            self.refuse(what)
+        cdef bint is_command = self.is_applying or self.in_write_handler()
+        if not is_command and self.owner != 0 and self.is_in_programs():
+            self.refuse(what)
+        return self.guard.change(what)
+
+    cpdef check_update(self, object key):
+        """Raise RuntimeError unless a built-in command may change the value at `key` in place."""
+        if not (self.may_change() or self.in_write_handler()):
+            self.refuse(key)
+
+    def check_write(self, what, /):
+        """Raise RuntimeError unless the caller may run the machine's write with this name."""
+        if not (self.may_change() or self.in_machine_write()):
+            refuse(what)
+
+    cdef int refuse(self, object what) except -1:
+        return refuse_machine(what) if self.runner == MACHINE_WRITE else refuse(what)
+
+    # Reports
+
+    @property
+    def is_digesting(self):
+        """Whether `digest` is between its `begin` and its `end`."""
+        return self.digest.is_on
+
+    cdef inline bint is_recording(self) noexcept:
+        """Whether any part needs to hear what this thread touches."""
+        return self.in_write_handler() or self.digest.applies() or self.listeners.applies()
+
+    cdef inline bint is_unobserved(self) noexcept:
+        """Whether neither the digest nor a listener does."""
+        return not self.digest.is_on and self.listeners.is_idle()
+
+    cdef inline bint needs_value(self, object key) except -1:
+        """Whether any part must look at the unpacked value of a fetched key."""
+        return self.runner != BUILT_IN_CODE or self.digest.is_on or self.listeners.watches(key)
+
+    cdef int note_write(self, object key, object same=_nothing) except -1:
+        """A key is set or removed. `same` is its old value, if that is set again."""
+        self.listeners.note_write(key, same)
+        if self.rules().is_in_write_handler:
+            self.notes.note_change(key)
+        if self.digest.is_on:
+            self.digest.note_write(key)
+        return 0
+
+    cdef inline int note_assignment(self, object key) except -1:
+        """Follows `note_write` if the key has got a new value or deadline."""
+        if self.rules().is_in_write_handler:
+            self.notes.note_assignment(key)
+        return 0
+
+    cdef int note_fetch(self, object key, object value, bint is_digested=True) except -1:
+        """A value is handed out, and may be changed in place."""
+        if (
+            PyUnicode_Check(value) or value is None or PyLong_Check(value)
+            or PyFloat_Check(value) or PyBytes_Check(value)
+        ):
+            return 0
+        if self.rules().is_in_write_handler:
+            self.stored.fetch(key, value)
+            self.notes.note_fetch(key, value, self.stored)
+        self.listeners.note_fetch(key, value)
+        if self.digest.is_on and is_digested:
+            self.digest.note_fetch(key, value)
+        return 0
+
+    cdef int note_fetch_of_all(self, Keyspace data) except -1:
+        """A loop may get any value."""
+        self.listeners.note_fetch_of_all()
+        if self.listeners.watched is not None:
+            for key in list(self.listeners.watched):
+                if PyDict_Contains(data, key):
+                    self.note_fetch(key, data.live(key))
+        if not (self.digest.is_on or self.rules().is_in_write_handler):
+            return 0
+        if PyDict_Size(data) > SCAN_MAX:
+            self.digest.note_overflow()
+            return 0
+        for key in dict.keys(data):
+            self.note_fetch(key, data.live(key))
+        return 0
+
+    cdef int note_clear(self, object keys) except -1:
+        """All keys are about to go, or to be replaced. That supersedes the earlier changes."""
+        self.listeners.note_clear(keys)
+        self.digest.note_clear()
+        if self.rules().is_in_write_handler:
+            self.notes.note_clear()
+        return 0
+
+    cdef int note_exchange(self, object mine, object others) except -1:
+        """Our keys are about to be swapped for others. This one checks `is_recording` itself."""
+        if self.is_recording():
+            self.note_clear(mine)
+            self.note_clear(others)
+        return 0
+
+
+cdef int refuse(object what) except -1:
+    raise RuntimeError(
+        f"only a handler that writes (flag 'we') may change data, or the nodes would differ: "
+        f"{shown(what)}. Give the handler that flag; from a thread, task or callback, "
+        "send a command instead, as in node.request_async('set', key, value)"
+    )
+
+
+MACHINE_ADVICE = (
+    "keep the value in a field of the machine, or let the caller send that command itself"
+)
+
+
+cdef int refuse_machine(object what) except -1:
+    raise RuntimeError(
+        f"a machine's write runs on one node, so it cannot change {shown(what)} in node.data: "
+        f"{MACHINE_ADVICE}"
+    )
+
+
+cdef str shown(object key):
+    return f"{str(key)[:SHOWN_MAX]!r}"
