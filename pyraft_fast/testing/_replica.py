@@ -71,12 +71,12 @@ class SimulatedEngine(Engine):
         """Start a call. Unless a handler makes it, waiting for its answer advances the clock."""
         return start() if self.is_handling else self.owner.run(start)
 
-    def submit_here(self, words: Words, offset: int, level: ReadLevel | None = None) -> Future:
+    def submit_here(self, words: Words, target: int, level: ReadLevel | None = None) -> Future:
         """See `Engine`."""
         if self._replica.state.is_stopping:  # a retried call outlives a restart
             successor: Engine = self._replica.successor.node.engine
-            return successor.submit_here(words, offset, level)
-        return self.drive(partial(super().submit_here, words, offset, level))
+            return successor.submit_here(words, target, level)
+        return self.drive(partial(super().submit_here, words, target, level))
 
     def _in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
         def start() -> Future:
@@ -90,9 +90,11 @@ class SimulatedEngine(Engine):
         shard, waits = self._replica.shard, self._replica.waits
         if name == "changes" and not shard.role.serving and self.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
-        row = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, shard.rows.failures)
-        row.read = True
-        reply = self.owner.run(lambda: waits.begin(row, [name], 0))
+        command = BoundCommand(
+            name, lambda node, words: function(), 1, UNLIMITED, shard.dispatch_table.failures
+        )
+        command.read = True
+        reply = self.owner.run(lambda: waits.begin(command, [name], 0))
         reply.parked(reply.abandon)
         return reply
 
@@ -192,7 +194,7 @@ class InProcessReplica(NodeService):
         shard.applier.incarnation = number
         shard.applier.trace_with(Tracer(node.store, recorder))
         shard.stage.failure = history.failure
-        shard.rows.wrap_read = partial(history.wrap_read, loop)
+        shard.dispatch_table.wrap_read = partial(history.wrap_read, loop)
         shard.versions.is_lenient = True  # a test may change a variable that a handler reads
         node.machines.versions.is_driven = False  # see `Cluster._migrate`
         node.engine = SimulatedEngine(self, program)

@@ -51,7 +51,11 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "wait-drops-answer",
         "a worker's time runs out while its write takes a job",
-        ("_server.clients.waiters:Waits.dismiss", "waiter.is_trying and waiter.row.write", "False"),
+        (
+            "_server.clients.waiters:Waits.dismiss",
+            "waiter.is_trying and waiter.command.write",
+            "False",
+        ),
         seeds=6,
     ),
     bug(
@@ -69,7 +73,7 @@ RELEASED: Final[list[Bug]] = [
         "a machine's write may change the leader's `node.data`",
         (
             "machines._execution.executor:MachineExecutor._compute",
-            "transaction.notes.seal(copied)",
+            "transaction.tracker.begin_machine_write(copied)",
             "pass",
         ),
         seeds=10,
@@ -81,7 +85,7 @@ RELEASED: Final[list[Bug]] = [
             "_server.repair.repair:Repair._declare",
             "self._link.propose_control(declaration.words())",
             "self._host.engine._service.shard.proposer.write_ahead(declaration.words(), "
-            "__import__('pyraft_fast')._commands.state.agreement.SYSTEM_OFFSET)",
+            "__import__('pyraft_fast')._commands.state.SYSTEM_TARGET)",
         ),
         seeds=52,
     ),

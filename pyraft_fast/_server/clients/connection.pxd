@@ -28,8 +28,8 @@ cdef class Connection(Origin):
     cdef readonly InputBuffer input
     cdef readonly ReplyBudget budget
     cdef public Caller caller
-    cdef public object rows
-    cdef public long long offset
+    cdef public object dispatch_table
+    cdef public long long target
     cdef public dict known
     cdef public object transaction
     cdef public object last_command

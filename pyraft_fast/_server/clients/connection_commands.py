@@ -17,8 +17,8 @@ from pyraft_fast._commands.admin.info import REDIS_VERSION
 from pyraft_fast._commands.admin.passwords import authenticate, greet, is_plain, valid_name
 from pyraft_fast._commands.blocking import Unblocked
 from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
-from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.targets import NOWHERE, database_of
 from pyraft_fast._commands.words import Reply, integer
 from pyraft_fast._config.address import address_of
 from pyraft_fast._server.clients import (
@@ -33,7 +33,6 @@ from pyraft_fast._server.clients import (
 from pyraft_fast._server.clients.client_memory import unsent_bytes
 from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection
 from pyraft_fast._server.clients.transactions import Transaction
-from pyraft_fast._server.dispatch.bound_command import NOWHERE
 from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._server.sharding.interface import COMMANDS as LINKS
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
@@ -80,7 +79,7 @@ def hello(connection: Connection, words: Words) -> object:
 def _identity(connection: Connection) -> dict[str, object]:
     """Tell our own clients which cluster they have reached; see `client._binding`."""
     front = connection.front
-    members, groups = front.members(), front.rows.router.state
+    members, groups = front.members(), front.dispatch_table.router.state
     group = f"{members.cluster:016x}" if members.cluster else ""
     cluster = group
     if front.gate.mode == "cluster":
@@ -139,9 +138,9 @@ def acl(connection: Connection, words: Words) -> object:
     if len(words) == 2 and words[1].lower() == "whoami":
         return connection.caller.user.name
     front = connection.front
-    row = front.rows.find_at(0, "acl")
-    if row is not None:
-        connection.run_alone(row, words)
+    command = front.dispatch_table.find_at(0, "acl")
+    if command is not None:
+        connection.run_alone(command, words)
     return NO_REPLY
 
 
@@ -196,7 +195,7 @@ def select(connection: Connection, words: Words) -> Status:
     try:
         if words[1] != "0" and (refusal := front.gate.unavailable()) is not None:
             raise refusal  # the number of databases is not known yet
-        connection.enter(front.rows.select(words[1]))
+        connection.enter(front.dispatch_table.select(words[1]))
     except RaftException:
         connection.deselect()
         raise
@@ -299,7 +298,7 @@ def _pack_calls(connection: Connection) -> RawReply:
     front = connection.front
     is_listening = subscriptions.find(connection) is not None or connection in front.monitors
     is_busy = connection.waiting or connection.transaction is not None
-    if is_listening or is_busy or connection.rows is not front.rows:
+    if is_listening or is_busy or connection.dispatch_table is not front.dispatch_table:
         raise CommandError("only an idle connection without tracking can carry packed calls")
     connection.emit(OK)
     connection.is_packed = True
@@ -322,7 +321,7 @@ def describe(connection: Connection) -> str:
     now = connection.front.clock
     transaction, subscriber = connection.transaction, subscriptions.find(connection)
     queued = len(transaction.commands) if isinstance(transaction, Transaction) else -1
-    database = -1 if connection.offset == NOWHERE else database_at(connection.offset)
+    database = -1 if connection.target == NOWHERE else database_of(connection.target)
     flags = (
         "O" * (connection in connection.front.monitors)
         + "P" * (subscriber is not None)

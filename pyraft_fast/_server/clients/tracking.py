@@ -57,38 +57,38 @@ class TrackedClient:
         self.caching = False  # CLIENT CACHING applies to the next command
         self.is_broken = False  # the other connection is gone
         self.reads_together = False  # its last read was part of a transaction
-        self.rows: DispatchTable = connection.front.rows
+        self.dispatch_table: DispatchTable = connection.front.dispatch_table
         self.known: Final[
             dict[str, BoundCommand]
         ] = {}  # always empty, so every command calls `find`
 
     # The interface of DispatchTable
 
-    def known_at(self, offset: int) -> dict[str, BoundCommand]:
+    def known_at(self, target: int) -> dict[str, BoundCommand]:
         return self.known
 
-    def find(self, name: str, offset: int = 0) -> BoundCommand | None:
+    def find(self, name: str, target: int = 0) -> BoundCommand | None:
         """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
-        row = self.rows.find(name, offset)
+        command = self.dispatch_table.find(name, target)
         is_noted = self.caching if OPTIN in self.modes else not self.caching
-        if row is None or not row.read or not is_noted or BCAST in self.modes:
-            return row
-        return self._noting(row)
+        if command is None or not command.read or not is_noted or BCAST in self.modes:
+            return command
+        return self._noting(command)
 
     def advance(self, name: str) -> None:
         """A command was dispatched. CLIENT CACHING lasts for one command, or one transaction."""
         if name != "client" and self.connection.transaction is None:
             self.caching = False
 
-    def _noting(self, row: BoundCommand) -> BoundCommand:
-        keys_of, function = row.spec.keys.of, row.function
+    def _noting(self, command: BoundCommand) -> BoundCommand:
+        keys_of, function = command.spec.keys.of, command.function
 
         def run(node: object, words: Words) -> object:
             self.tracking.record(self, keys_of(words))
             return function(node, words)
 
-        noting = row.as_read(run)
-        noting.least, noting.most = row.least, row.most
+        noting = command.as_read(run)
+        noting.least, noting.most = command.least, command.most
         return noting
 
     # Invalidation
@@ -99,20 +99,20 @@ class TrackedClient:
             if self.connection.proto == 3:
                 self._send(PubSubMessage("invalidate", keys))
             return
-        target = self.connection.front.clients.get(self.redirect)
-        if target is None:
+        recipient = self.connection.front.clients.get(self.redirect)
+        if recipient is None:
             self.is_broken = True
             if self.connection.proto == 3:
                 self._send(PubSubMessage("tracking-redir-broken", self.redirect))
-        elif target.proto == 3:
-            target.receive(PubSubMessage("invalidate", keys))
-        elif subscriptions.find(target) is not None:
-            target.receive(PubSubMessage("message", CHANNEL, keys))
+        elif recipient.proto == 3:
+            recipient.receive(PubSubMessage("invalidate", keys))
+        elif subscriptions.find(recipient) is not None:
+            recipient.receive(PubSubMessage("message", CHANNEL, keys))
 
     def _send(self, message: PubSubMessage) -> None:
         connection = self.connection
         if connection.blocked and self.reads_together:
-            DeferredMessage(connection, message).wake(connection.front.proposer.dirty)
+            DeferredMessage(connection, message).wake(connection.front.proposer.senders_to_flush)
             connection.front.flush_soon()
         else:
             connection.receive(message)
@@ -142,9 +142,11 @@ class TrackingTable(Origin):
         """Turn tracking on for a client, or change its options."""
         client = self.clients.get(connection)
         if client is None:
-            client = self.clients[connection] = connection.rows = TrackedClient(self, connection)
+            client = self.clients[connection] = connection.dispatch_table = TrackedClient(
+                self, connection
+            )
             self._by_number[connection.id] = client
-            connection.enter(connection.offset)
+            connection.enter(connection.target)
             if len(self.clients) == 1:
                 self._switched()
         client.modes, client.redirect, client.is_broken = modes, redirect, False
@@ -156,8 +158,8 @@ class TrackingTable(Origin):
         if client is None:
             return
         del self._by_number[connection.id]
-        connection.rows = connection.front.rows
-        connection.enter(connection.offset)
+        connection.dispatch_table = connection.front.dispatch_table
+        connection.enter(connection.target)
         for prefix in client.prefixes:
             del self._broadcast[prefix][client]
             if not self._broadcast[prefix]:
@@ -199,8 +201,8 @@ class TrackingTable(Origin):
             for key in keys:
                 if changed.setdefault(key, author) is not author:
                     changed[key] = None
-            if not self.dirty:
-                self.wake(self._front.proposer.dirty)
+            if not self.needs_flush:
+                self.wake(self._front.proposer.senders_to_flush)
 
     def proceed(self) -> None:
         """Broadcast the changes of this turn, in one message for each prefix, as Redis does."""

@@ -23,7 +23,7 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import unwrapped
 from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._commands.spec import Source
-from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._keyspace import Keyspace
 from pyraft_fast._native._raw_text import decode_raw, has_raw
@@ -52,18 +52,30 @@ class Waiter(ParkedReply):
     """A blocked caller, and the future of its answer."""
 
     __slots__ = (
-        "__weakref__", "born", "database", "has_missed", "has_resumed", "is_built_in",
-        "is_for_connection", "is_trying", "keys", "last_answer", "outlasts_outages", "row", "timer",
-        "wait", "waits",
+        "__weakref__",
+        "born",
+        "command",
+        "database",
+        "has_missed",
+        "has_resumed",
+        "is_built_in",
+        "is_for_connection",
+        "is_trying",
+        "keys",
+        "last_answer",
+        "outlasts_outages",
+        "timer",
+        "wait",
+        "waits",
     )  # fmt: skip
 
     def __init__(
-        self, waits: Waits, row: BoundCommand, words: Words, offset: int, now: float
+        self, waits: Waits, command: BoundCommand, words: Words, target: int, now: float
     ) -> None:
-        super().__init__(words, offset)
+        super().__init__(words, target)
         self.waits = waits
-        self.row = row
-        self.database = database_at(offset)
+        self.command = command
+        self.database = database_of(target)
         self.born = now
         self.keys: tuple[Any, ...] = ()
         self.otherwise: Any = None
@@ -122,7 +134,7 @@ class Waiter(ParkedReply):
         """Whether an answer holds elements that its command knows how to put back."""
         if answer is None or answer is self.otherwise or isinstance(answer, BaseException):
             return False
-        return self.row.spec.give_back is not None
+        return self.command.spec.give_back is not None
 
 
 class WaiterCall(Call):
@@ -184,9 +196,9 @@ class Waits:
         """Count the waiters whose first attempt has found nothing. Any thread may ask."""
         return sum(waiter.wait is not None for waiter in list(self.waiters))
 
-    def begin(self, row: BoundCommand, words: Words, offset: int) -> Future:
+    def begin(self, command: BoundCommand, words: Words, target: int) -> Future:
         """Run a command that may wait; the future gets its answer."""
-        waiter = Waiter(self, row, words, offset, self.loop.time())
+        waiter = Waiter(self, command, words, target, self.loop.time())
         self.waiters[waiter] = None
         self._queues.setdefault(waiter.database, {})  # watch this database from now on
         self._new.append(waiter)
@@ -199,8 +211,8 @@ class Waits:
                 self.loop.call_soon(self._next_turn)
             self._starts += 1
             waiter = self._new.popleft()
-            waiter.row.noop_score = NOOP_SCORE_MIN  # if there seems to be nothing, skip the log
-            self._front.reader.sample_noop(waiter.row, waiter.words())
+            waiter.command.noop_score = NOOP_SCORE_MIN  # if there seems to be nothing, skip the log
+            self._front.reader.sample_noop(waiter.command, waiter.words())
             self._try(waiter)
 
     def _next_turn(self) -> None:
@@ -211,7 +223,7 @@ class Waits:
         """The words of the next attempt; None if there is nothing to try."""
         revise = None if waiter.wait is None else waiter.wait.revise
         # A program's handler may pass on the `Wait` of one of ours, but has words of its own.
-        is_ours = waiter.row.spec.source is Source.BUILT_IN
+        is_ours = waiter.command.spec.source is Source.BUILT_IN
         if revise is None or self._front.gate.loading or not is_ours:
             return waiter.words()
         try:
@@ -232,7 +244,7 @@ class Waits:
         attempt.waiter = waiter
         attempt.promised = ()
         if waiter.wait is not None and waiter.wait.takes:
-            waiter.row.noop_score = 0  # there is something now
+            waiter.command.noop_score = 0  # there is something now
             attempt.promised = waiter.keys
             for key in waiter.keys:
                 self._front.promised[key] = self._front.promised.get(key, 0) + 1
@@ -244,7 +256,7 @@ class Waits:
                 self.loop.call_soon(fail, error, None, words)
 
         attempt.future.add_serving_callback(tried)
-        self._front.calls.resume(attempt, waiter.row)
+        self._front.calls.resume(attempt, waiter.command)
 
     def _tried(self, attempt: WaiterCall, value: object) -> None:
         waiter = attempt.waiter
@@ -286,7 +298,7 @@ class Waits:
     def _park_unconfirmed(self, waiter: Waiter) -> None:
         """Let a caller wait if this node's data have nothing for it, like earlier callers."""
         if self._front.gate.unavailable() is None:
-            answer = self._front.reader.sample_noop(waiter.row, waiter.words())
+            answer = self._front.reader.sample_noop(waiter.command, waiter.words())
             if isinstance(answer, Wait):
                 self.park(waiter, answer)
 
@@ -312,21 +324,21 @@ class Waits:
 
     def give_back(self, waiter: Waiter, value: object) -> None:
         """Put back the elements that were taken for a caller that has gone."""
-        words_of = waiter.row.spec.give_back
+        words_of = waiter.command.spec.give_back
         for words in () if words_of is None else words_of(waiter.cmd, decode_raw(value)):
             self._put_back(words, waiter.worker_offset)
 
-    def _put_back(self, words: Any, offset: int) -> None:
+    def _put_back(self, words: Any, target: int) -> None:
         """Write an element back. We have the only copy, so retry after any definite failure."""
-        call = Call(words, offset, Future(words))
-        call.future.add_serving_callback(lambda done: self._was_put_back(words, offset, done.value))
+        call = Call(words, target, Future(words))
+        call.future.add_serving_callback(lambda done: self._was_put_back(words, target, done.value))
         self._front.calls.write_last(call)
 
-    def _was_put_back(self, words: Words, offset: int, value: object) -> None:
+    def _was_put_back(self, words: Words, target: int, value: object) -> None:
         if isinstance(value, Moved) and self.put_back_elsewhere is not None:
-            self.put_back_elsewhere(words, offset)
+            self.put_back_elsewhere(words, target)
         elif isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
-            self.loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
+            self.loop.call_later(AGAIN_SECONDS, self._put_back, words, target)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
         """Queue a waiter under its keys, after its command has found nothing."""
@@ -336,8 +348,8 @@ class Waits:
         waiter.keys = wait.keys
         waiter.otherwise = wait.otherwise
         waiter.wait = wait
-        row = self._front.rows.find_at(waiter.worker_offset, unwrapped(waiter.cmd)[0])
-        waiter.is_built_in = row is not None and row.spec.is_built_in
+        command = self._front.dispatch_table.find_at(waiter.worker_offset, unwrapped(waiter.cmd)[0])
+        waiter.is_built_in = command is not None and command.spec.is_built_in
         if wait.words is not None:
             waiter.cmd = with_words(waiter.cmd, list(wait.words))
         queues = self._queues[waiter.database]
@@ -372,7 +384,7 @@ class Waits:
 
         That write may be in the log already. Its caller must not hear that there was no job.
         """
-        if waiter.is_trying and waiter.row.write:
+        if waiter.is_trying and waiter.command.write:
             waiter.last_answer = answer
         else:
             self.end(waiter, answer)
@@ -399,15 +411,15 @@ class Waits:
     def start_tracking(self) -> None:
         """Start recording changes to keys that have waiters."""
         for database, queues in self._queues.items():
-            self._store(database).tracker.ask(queues)
+            self._store(database).tracker.listeners.ask(queues)
 
     def stop_tracking(self) -> Keys:
         """Stop recording, and return the keys that were touched."""
         hits = {}
         for database in self._queues:
             tracker = self._store(database).tracker
-            tracker.ask(None)
-            hits[database] = tracker.take_hits()
+            tracker.listeners.ask(None)
+            hits[database] = tracker.listeners.take_hits()
         return hits
 
     def _store(self, database: int) -> Store:
@@ -431,7 +443,7 @@ class Waits:
                 else:  # wake only as many as there are elements
                     chosen = list(islice(queue, max(0, _capacity(next(iter(queue)), key, data))))
                 for waiter in chosen:
-                    if group is not None and waiter.row.write:
+                    if group is not None and waiter.command.write:
                         self._try(waiter)  # ahead of whatever the pushing client sends next
                     else:
                         self.loop.call_soon(self._try, waiter)

@@ -69,9 +69,9 @@ class WorkerCall(Call):
     """One attempt of a worker. It gets a `future` only if the command blocks."""
 
     def __init__(
-        self, worker: WorkerConnection, number: int, words: list[Any], offset: int
+        self, worker: WorkerConnection, number: int, words: list[Any], target: int
     ) -> None:
-        Call.__init__(self, words, offset, NO_FUTURE)
+        Call.__init__(self, words, target, NO_FUTURE)
         self.worker = worker
         self.number = number
         self.is_remote = True
@@ -193,7 +193,7 @@ class WorkerConnection(Origin):
             if option is not None:
                 call.read_mode = self._front.read_queue.level(_level_of(option))
         else:
-            call.offset = option
+            call.target = option
             try:
                 words = objects.unpack(words)
             except CommandError as error:
@@ -201,7 +201,7 @@ class WorkerConnection(Origin):
                 return
         call.words = wrap(envelope, words) if envelope else words
         if self._front.monitors:
-            show_worker_call(self._front, call.offset, words)
+            show_worker_call(self._front, call.target, words)
         self._submit(call)
 
     # Answers
@@ -212,8 +212,8 @@ class WorkerConnection(Origin):
         if self._transport is None:
             return
         self._replies.append(self._encode(call, value))
-        if not self.dirty:
-            self.wake(self._front.proposer.dirty)
+        if not self.needs_flush:
+            self.wake(self._front.proposer.senders_to_flush)
             self._front.flush_soon()
 
     def reply_from_any_thread(self, call: WorkerCall, value: object) -> None:

@@ -13,16 +13,14 @@ from pyraft_fast._commands.gate import Signature
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
 from pyraft_fast._commands.words import Words
-from pyraft_fast._limits import DATABASES_MAX
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._native._keyspace import DigestedRow
+from pyraft_fast._native._keyspace import DigestedCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 
 logger = get_logger(__name__)
 
 UNLIMITED: Final = sys.maxsize
-NOWHERE: Final = -DATABASES_MAX  # the offset of a client with no database selected
 
 
 def fail(error: Exception, node: object, words: Words) -> None:
@@ -34,8 +32,8 @@ class BoundCommand(Signature):
     """A command as one node dispatches it: a spec, bound to a database by `DispatchTable`.
 
     At most one of `write`, `read` and `connection` is set. With none, the command runs locally.
-    `at_once` marks connection commands that need not wait for earlier ones. `offset` selects the
-    worker or, if negative, the database (`_commands.state.databases`).
+    `at_once` marks connection commands that need not wait for earlier ones. `target` names its
+    worker and its database (`_commands.targets`).
 
     For a write, `noop` gives the answer when nothing would change (see `reader`). `estimate_reply`
     estimates the reply size of calls with at least `estimate_least` words.
@@ -53,9 +51,9 @@ class BoundCommand(Signature):
         Signature.__init__(self, name, least, most)
         self.function = function
         self.failures = failures
-        # `DispatchTable` shares it among rows of the same name.
+        # `DispatchTable` shares it among commands of the same name.
         self.stats = stats or CommandStats()
-        self.offset = 0
+        self.target = 0
         self.connection = self.at_once = False
         self.read_count = 1  # a transaction that runs as one read counts as all its commands
         self.is_built_in = False  # set for the log: it runs none of the program's code
@@ -65,13 +63,13 @@ class BoundCommand(Signature):
         self.noop_score = self.noop_rest = 0
         self.estimate_reply: Callable[[Any, Any], int] | None = None
         self.estimate_least = 0
-        self.digested: DigestedRow | None = None  # the wrapper for entries that are digested
-        self.whole = self  # for a blocking row, the underlying command
+        self.digested: DigestedCommand | None = None  # the wrapper for entries that are digested
+        self.whole = self  # for a blocking command, the underlying command
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
         self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
         self.has_subcommands = False
         self.has_price = False
-        # For RAFT.ONCE, it finds the row of the wrapped command by its name.
+        # For RAFT.ONCE, it finds the wrapped command by its name.
         self.find_inner: Callable[[object], BoundCommand | None] | None = None
 
     def follow(self, spec: CommandSpec) -> None:
@@ -79,7 +77,7 @@ class BoundCommand(Signature):
         self.has_subcommands, self.has_price = bool(spec.subcommands), spec.price is not None
 
     def chosen_by(self, words: Words) -> BoundCommand:
-        """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""
+        """The command that runs these words: XREAD without BLOCK, for example, is a plain read."""
         return self if self.waits_if is None or self.waits_if(words) else self.whole
 
     def stats_for(self, words: Words) -> CommandStats:
@@ -93,10 +91,10 @@ class BoundCommand(Signature):
 
     def as_read(self, function: Callable[[Any, Any], Any]) -> BoundCommand:
         """A read that runs `function` under the name of this command."""
-        row = BoundCommand(self.name, function, 1, UNLIMITED, self.failures, self.stats)
-        row.read, row.offset, row.spec = True, self.offset, self.spec
-        row.has_subcommands, row.has_price = self.has_subcommands, self.has_price
-        return row
+        command = BoundCommand(self.name, function, 1, UNLIMITED, self.failures, self.stats)
+        command.read, command.target, command.spec = True, self.target, self.spec
+        command.has_subcommands, command.has_price = self.has_subcommands, self.has_price
+        return command
 
     def failing(self, error: RaftException) -> BoundCommand:
         """A read that answers with `error` in place of this command."""

@@ -84,7 +84,7 @@ class RemoteEngine(Protocol):
     status: dict[str, Any]  # some of its INFO fields
     lines: WorkerLines
 
-    def submit(self, words: Words, offset: int, blocks: bool) -> Future: ...
+    def submit(self, words: Words, target: int, blocks: bool) -> Future: ...
     def catch_up(self) -> Future: ...
     def read(self, name: str, function: Callable[[], object]) -> PendingRead: ...
     def cluster(self) -> int: ...
@@ -477,7 +477,7 @@ class Engine:
 
     # Commands of this process
 
-    def submit(self, words: Words, offset: int = 0, blocks: bool = False) -> Future:
+    def submit(self, words: Words, target: int = 0, blocks: bool = False) -> Future:
         """Run a command. The future gets its reply or its error.
 
         Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
@@ -485,12 +485,12 @@ class Engine:
         """
         is_list = isinstance(words, list)  # the other tests are slow
         if not is_list and (not isinstance(words, Iterable) or isinstance(words, (str, bytes))):
-            future = Future(words, offset)
+            future = Future(words, target)
             future.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
             return future
         if self.remote is not None and (remote := self.elsewhere()) is not None:
-            return remote.submit(words, offset, blocks)
-        return self.submit_here(words, offset)
+            return remote.submit(words, target, blocks)
+        return self.submit_here(words, target)
 
     def in_handler(self) -> bool:
         """Whether this thread is running a command."""
@@ -526,11 +526,11 @@ class Engine:
         caught_up.add_serving_callback(submit)
         return future
 
-    def submit_here(self, words: Words, offset: int, level: ReadLevel | None = None) -> Future:
+    def submit_here(self, words: Words, target: int, level: ReadLevel | None = None) -> Future:
         """`submit` in this process, even if `remote` is set."""
-        future = Future(words, offset)
+        future = Future(words, target)
         try:
-            call = Call(copy_command(words), offset, future)
+            call = Call(copy_command(words), target, future)
         except Exception as error:
             future.set(CommandError(f"the words cannot be copied: {type(error).__name__}: {error}"))
             return future
@@ -550,7 +550,7 @@ class Engine:
             service is not None and self._loop is not None and service.shard.proposer.is_delegated
         )
         # A write does not overtake calls that the serving thread has yet to see.
-        if service and is_delegated and not (offset or self._calls) and service.send_direct(call):
+        if service and is_delegated and not (target or self._calls) and service.send_direct(call):
             return future
         if len(self._calls) >= CALLS_MAX:
             call.finish(too_many_calls())
@@ -568,23 +568,27 @@ class Engine:
         return future
 
     def _submit_inside(self, service: NodeService, call: Call) -> None:
-        row: Any = service.shard.rows.find_at(call.offset, call.words[0]) if call.words else None
-        verdict = service.front.gate.admit(HANDLER, None if row is None else row.whole, call.words)
+        command: Any = (
+            service.shard.dispatch_table.find_at(call.target, call.words[0]) if call.words else None
+        )
+        verdict = service.front.gate.admit(
+            HANDLER, None if command is None else command.whole, call.words
+        )
         if verdict is not None:
             call.finish(verdict)
-        elif not row.whole.write:  # runs inside the calling handler
-            value = decode_raw(row.perform(self._host, call.words))
+        elif not command.whole.write:  # runs inside the calling handler
+            value = decode_raw(command.perform(self._host, call.words))
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
-        elif self._host.store.tracker.copier is not None:
-            self._warn_of_refusal(MACHINES_INNER_WRITE, row.name)
+        elif self._host.store.tracker.in_machine_write():
+            self._warn_of_refusal(MACHINES_INNER_WRITE, command.name)
             call.finish(
-                CommandError(f"a machine's write cannot send {row.name!r}: {MACHINE_ADVICE}")
+                CommandError(f"a machine's write cannot send {command.name!r}: {MACHINE_ADVICE}")
             )
         elif not (service.front.reader.alone and self.in_loop()):
-            self._warn_of_refusal(INNER_WRITE, row.name)
+            self._warn_of_refusal(INNER_WRITE, command.name)
             call.finish(
                 CommandError(
-                    f"a handler cannot send {row.name!r} through the log of its own node; call "
+                    f"a handler cannot send {command.name!r} through the log of its own node; call "
                     "its function if that is deterministic, or do it from another thread"
                 )
             )
@@ -693,11 +697,15 @@ class Engine:
         pending = PendingRead(name)
 
         def begin(service: NodeService) -> None:
-            row = BoundCommand(
-                name, lambda node, words: function(), 1, UNLIMITED, service.shard.rows.failures
+            command = BoundCommand(
+                name,
+                lambda node, words: function(),
+                1,
+                UNLIMITED,
+                service.shard.dispatch_table.failures,
             )
-            row.read = True
-            waiting = service.waits.begin(row, [name], 0)
+            command.read = True
+            waiting = service.waits.begin(command, [name], 0)
             waiting.add_serving_callback(lambda done: pending.set(done.value))
             pending.parked(waiting.abandon)
             service.shard.settle()

@@ -43,8 +43,8 @@ class TurnParts(Protocol):
     """The parts of a shard that a turn drives."""
 
     state: ShardState
-    dirty: list[Origin]
-    rows: DispatchTable
+    senders_to_flush: list[Origin]
+    dispatch_table: DispatchTable
     guard: Guard
     stall: ApplyStall
     outcomes: OutcomeLog
@@ -74,7 +74,7 @@ class Turn:
         self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
         self._taken: Queue[Any] = Queue()
         self._state = shard.state
-        self._dirty = shard.dirty
+        self._senders_to_flush = shard.senders_to_flush
         self._applier = shard.applier
         self._store = store
         self._lock = shard.read_queue.lock
@@ -91,11 +91,19 @@ class Turn:
         self._changes = store.changes
         self._channels = store.channels
         self._outcomes = shard.outcomes
-        self._rows = shard.rows
+        self._dispatch_table = shard.dispatch_table
 
     def forget(self) -> None:
         """Drop the records that were taken, because their ring is about to be closed."""
         self._taken.clear()
+
+    def consensus_started(self) -> None:
+        """A new consensus process does not know yet whether clients are waiting."""
+        self.has_waiters = False
+
+    def set_role_pending(self, is_pending: bool) -> None:
+        """Say whether a reported role waits for an entry of its term before it is shown."""
+        self.is_role_pending = is_pending
 
     def _may_apply(self) -> bool:
         return self._state.is_whole() and (self._stall.error is None or self._stall.is_fetching)
@@ -222,19 +230,16 @@ class Turn:
         stall = self._stall
         taken = self._take(consensus)
         while taken.size and not self._state.is_loading:
-            if self._rows.waits.waiters:
-                self._apply_watched(taken.at(0), self._rows.waits)
+            if self._dispatch_table.waits.waiters:
+                self._apply_watched(taken.at(0), self._dispatch_table.waits)
             else:
                 self._apply(taken.at(0))
             taken.popleft()
             applier.give_way()
             if stall.after_entry is not None:
-                after_entry = stall.after_entry
-                stall.after_entry = None
-                after_entry()
+                stall.run_after_entry()
             if applier.snapshot_wanted is not None:
-                (path, index, _) = applier.snapshot_wanted
-                applier.snapshot_wanted = None
+                path, index = applier.take_wanted_snapshot()
                 if index > applier.index:
                     self._loader.load(path, consensus)
                 elif consensus is self._state.consensus:
@@ -269,7 +274,7 @@ class Turn:
         starts_over = head.kind == _entry.KIND_SNAPSHOT and not head.term
         if error and starts_over and head.index == self._applier.index:
             if error.is_applied:
-                self._applier.index += 1
+                self._applier.resume_after(head.index + 1)
             self._stall.end()
             self._availability.update_loading()
         elif not (error and head.kind in LOGGED):
@@ -277,9 +282,9 @@ class Turn:
 
     def settle(self) -> None:
         """Send the answers, and let connections resume their held commands."""
-        settle_all(self._dirty)
+        settle_all(self._senders_to_flush)
         is_heard = self._channels.clients or self._changes.tracking.clients
-        has_waiters = bool(is_heard or self._changes.has_feed or self._rows.waits.waiters)
+        has_waiters = bool(is_heard or self._changes.has_feed or self._dispatch_table.waits.waiters)
         if has_waiters != self.has_waiters and self._state.consensus is not None:
             self.has_waiters = has_waiters
             self._state.consensus.set_has_waiters(has_waiters)

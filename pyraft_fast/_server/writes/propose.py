@@ -24,9 +24,11 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
+from msgspec import Struct
+
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
 from pyraft_fast._commands.machine_call import trace_of
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import (
     ANSWER_SECONDS_MAX,
@@ -59,7 +61,21 @@ GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is 
 # A batch has few calls to machines, since all run again if an item that they saw expires.
 BATCH_CALLS_MAX: Final = 64
 
-SendToStage: TypeAlias = Callable[[int, int, int, int, bytes, bytes], None]  # see `Stage.send`
+NO_CALLS_CODE: Final = 1  # for a batch that passes the stage only to keep its place
+
+
+class StageRequest(Struct, frozen=True):
+    """The contents of a batch for the stage. `Uncomputed` explains the fields."""
+
+    count: int
+    code: int
+    payload: bytes
+    traces: bytes
+
+
+EMPTY_REQUEST: Final = StageRequest(count=0, code=NO_CALLS_CODE, payload=b"", traces=b"")
+# Takes the session's start, the batch's number and its contents.
+SendToStage: TypeAlias = Callable[[int, int, StageRequest], None]
 
 
 def timeout_clock(now: float, serving: bool) -> float:
@@ -73,14 +89,14 @@ class Proposer:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        dirty: list[Origin],
+        senders_to_flush: list[Origin],
         resume: Callable[[], None],
         arm: Callable[[], None],
     ) -> None:
         self._loop = loop
         self._time = loop.time
         self._arm = arm  # schedules `sweep`
-        self.dirty = dirty
+        self.senders_to_flush = senders_to_flush
         self.flow = FlowControl(loop.time, resume)
         self.refused = CommandStats()  # writes that failed without reaching their handler
         self.added_bytes = 0  # the size of all writes so far
@@ -132,16 +148,16 @@ class Proposer:
 
     # Adding commands
 
-    def write(self, origin: Origin, words: Words, offset: int) -> None:
+    def write(self, origin: Origin, words: Words, target: int) -> None:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
         if origin.noop_writes:
             self.propose_queued(origin)
         batch = self._open_for_writes()
-        self._grown_to(batch, add_command(batch.commands, words, offset))
+        self._grown_to(batch, add_command(batch.commands, words, target))
         self._enter(origin, batch, 1)
         batch.ops.append(origin)
         if self._codes:
-            self._note_calls(batch, offset, words)
+            self._note_calls(batch, target, words)
         self._close_full(batch)
 
     def _open_for_writes(self) -> OpenBatch:
@@ -149,7 +165,7 @@ class Proposer:
         if self.is_out_of_memory and self._marked_serial != self.serial:
             self._marked_serial = self.serial
             nobody = Origin()
-            self._grown_to(batch, add_command(batch.commands, [MEMORY_IS_FULL], SYSTEM_OFFSET))
+            self._grown_to(batch, add_command(batch.commands, [MEMORY_IS_FULL], SYSTEM_TARGET))
             self._enter(nobody, batch, 1)
             batch.ops.append(nobody)
         return batch
@@ -163,11 +179,11 @@ class Proposer:
         origins = [op for op in self.open.ops if isinstance(op, Origin)]
         return len(origins) == len(self.open.commands)
 
-    def _note_calls(self, batch: OpenBatch, offset: int, words: Words) -> None:
+    def _note_calls(self, batch: OpenBatch, target: int, words: Words) -> None:
         """Record what a command needs from the stage."""
         name = words[0]
-        if "." in name or offset == SYSTEM_OFFSET:
-            batch.tally(offset, words, self._codes, None, 0)
+        if "." in name or target == SYSTEM_TARGET:
+            batch.tally(target, words, self._codes, None, 0)
             if batch.has_watched_call:
                 batch.calls += BATCH_CALLS_MAX  # a watched call has to end its batch
             traceparent = trace_of(words)
@@ -186,9 +202,9 @@ class Proposer:
             self._first(batch)
         origin.wrote(self.serial, writes)
         if origin.reads.size:
-            for group, row, words in origin.withdraw_reads():
+            for group, command, words in origin.withdraw_reads():
                 self._counts_from(batch, origin, group)
-                self.piggyback(origin, row, words)
+                self.piggyback(origin, command, words)
 
     def _close_full(self, batch: OpenBatch) -> None:
         most = bounds.batch_commands_max
@@ -209,10 +225,10 @@ class Proposer:
         """Whether the next read of an origin goes along with its write in the open batch."""
         return origin.batch_serial == self.serial and origin.piggybacks < bounds.batch_reads_max
 
-    def piggyback(self, origin: Origin, row: BoundCommand, words: Words) -> None:
+    def piggyback(self, origin: Origin, command: BoundCommand, words: Words) -> None:
         """Let a read piggyback on the open batch, behind the write of its origin there."""
-        self.open.ops.append(piggybacked_read(origin, row, words))
-        origin.piggybacked(row)
+        self.open.ops.append(piggybacked_read(origin, command, words))
+        origin.piggybacked(command)
 
     def write_together(
         self, origin: Origin, sender: Origin, commands: list[tuple[BoundCommand, list[str]]]
@@ -233,13 +249,13 @@ class Proposer:
             self._add_writes(commands)
         batch = self.open
         self._enter(sender, batch, 1)
-        for row, words in commands:
-            if row.write:
+        for command, words in commands:
+            if command.write:
                 batch.ops.append(origin)
                 if self._codes:
-                    self._note_calls(batch, row.offset, words)
+                    self._note_calls(batch, command.target, words)
             else:
-                batch.ops.append(piggybacked_read(origin, row, words))
+                batch.ops.append(piggybacked_read(origin, command, words))
                 sender.count_piggybacks(1)
         origin.expect(len(commands))
         self._close_full(batch)
@@ -250,21 +266,21 @@ class Proposer:
         count = len(batch.commands)
         nbytes = batch.nbytes
         try:
-            for row, words in commands:
-                if row.write:
-                    nbytes = add_command(batch.commands, words, row.offset)
+            for command, words in commands:
+                if command.write:
+                    nbytes = add_command(batch.commands, words, command.target)
         except BaseException:
             batch.commands.truncate(count, batch.nbytes)
             raise
         self._grown_to(batch, nbytes)
 
-    def write_ahead(self, words: Words, offset: int) -> None:
+    def write_ahead(self, words: Words, target: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
         batch = OpenBatch(self._time())
         origin = Origin()
-        batch.nbytes = batch.commands.add(words, offset)
+        batch.nbytes = batch.commands.add(words, target)
         if self._codes:
-            self._note_calls(batch, offset, words)
+            self._note_calls(batch, target, words)
         batch.ops.append(origin)
         origin.expect(1)
         self._unsent.append(batch)
@@ -284,25 +300,25 @@ class Proposer:
         """Propose the queued writes that we had hoped to answer without the log, in order."""
         reads = origin.withdraw_reads()
         while reads.size:
-            group, row, words = reads.at(0)
-            if row.write:
+            group, command, words = reads.at(0)
+            if command.write:
                 if origin.queued_count > self.piggybacks_left(origin):
                     break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:
-                    self.write(origin, words, row.offset)
+                    self.write(origin, words, command.target)
                     self._counts_from(batch, origin, group)
                     reads.popleft()
                     continue
                 except CommandError as error:
-                    row = row.failing(error)
+                    command = command.failing(error)
             reads.popleft()
             if self.may_piggyback(origin):
-                self.piggyback(origin, row, words)
+                self.piggyback(origin, command, words)
             else:
-                origin.queue_read(group, row, words)
-        for group, row, words in reads:
-            origin.queue_read(group, row, words)
+                origin.queue_read(group, command, words)
+        for group, command, words in reads:
+            origin.queue_read(group, command, words)
 
     def backdate(self, since: float) -> float:
         """Count the open batch's time limit from `since`, and return its new deadline.
@@ -448,20 +464,20 @@ class Proposer:
         """Send a numbered batch on its way. Returns whether `add` can extend it."""
         if not self._staged_number or self._stage is None:
             return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
-        self._stage(self.start, batch.number, *self._for_stage(batch))
+        self._stage(self.start, batch.number, self._for_stage(batch))
         return False
 
-    def _for_stage(self, batch: SentBatch) -> tuple[int, int, bytes, bytes]:
-        """A batch's count, code, payload and traces.
+    def _for_stage(self, batch: SentBatch) -> StageRequest:
+        """Return what the stage gets of a batch.
 
         Its calls are left out once their callers have timed out, since one of them may be what has
         hung the last leader. Whichever copy comes first in the log counts.
         """
-        if batch.code > 1 and batch.ops is None:
-            return 0, 1, b"", b""
-        return batch.count, batch.code or 1, batch.payload, batch.traces
+        if batch.code > NO_CALLS_CODE and batch.ops is None:
+            return EMPTY_REQUEST
+        return StageRequest(batch.count, batch.code or NO_CALLS_CODE, batch.payload, batch.traces)
 
-    def returned(self, number: int) -> tuple[int, int, bytes, bytes] | None:
+    def returned(self, number: int) -> StageRequest | None:
         """Like `_for_stage`, for a batch that the leader cannot compute. None unless pending."""
         for batch in self._sent:
             if batch.number == number:
@@ -698,7 +714,7 @@ class Proposer:
         for op in ops:
             origin = op.origin if isinstance(op, PiggybackedRead) else op
             origin.refuse(error if origin is op else retry)
-            origin.wake(self.dirty)
+            origin.wake(self.senders_to_flush)
 
     def _give_up_sent(self, count: int) -> None:
         """Time out the first `count` sent batches. They stay in the session."""

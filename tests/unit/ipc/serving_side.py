@@ -120,6 +120,10 @@ class Applier:
         self.members = SimpleNamespace(members=())
         self.discount = self.give_way = idle
 
+    def take_wanted_snapshot(self) -> tuple[str, int]:
+        (path, index, _), self.snapshot_wanted = self.snapshot_wanted, None
+        return path, index
+
     def record(self, record: Any) -> None:
         head = _entry.header(record)
         if head.kind == _entry.KIND_COMMANDS:
@@ -232,7 +236,7 @@ class Server(Shard):
             resume=idle,
             open=idle,
             entries_skipped=idle,
-            currency_changed=idle,
+            caught_up_changed=idle,
             ask_again=idle,
             begin_load=idle,
             hears=lambda: False,
@@ -260,11 +264,11 @@ class Server(Shard):
         quiet.waits, quiet.lock, quiet.callbacks = Nobody(), nullcontext(), quiet
         quiet.track = SimpleNamespace(every=0, needs_guard=False)
         self.outcomes = SimpleNamespace(unwritten=[])
-        self.versions = self.rows = self.expiry = self.stage = self.events = quiet
+        self.versions = self.dispatch_table = self.expiry = self.stage = self.events = quiet
         self.stall: Any = NoStall()
         self.saving: Any = Saved(self.applier)
         quiet.fail = self._fail
-        self.state, self.dirty = ShardState(quiet), []
+        self.state, self.senders_to_flush = ShardState(quiet), []
         self.state.started.set(True)
         self.link = Link(loop, spawn, self.state, idle)  # no request times out
         self.link.restarts = SimpleNamespace(ended=self._again)
