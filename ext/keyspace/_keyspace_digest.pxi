@@ -47,6 +47,13 @@ cdef extern from *:
     u64 digest_bytes(const void *data, size_t size, u64 start) nogil
     u64 digest_bits(double value) nogil
 
+cdef extern from "Python.h":
+    void* PyType_GetSlot(PyTypeObject* kind, int slot)
+    const int Py_sq_length, Py_sq_item
+
+ctypedef Py_ssize_t (*GetSize)(object items) except -1
+ctypedef object (*GetItem)(object items, Py_ssize_t at)
+
 cdef enum:
     LEVELS = 4  # deeper containers count by type and length
     WHOLE = -100  # the levels below 0, as many as a stored value can have, are not limited
@@ -92,7 +99,9 @@ BLOCKS = FORM_BLOCKS
 
 cdef dict _forms = {}
 cdef object _deque_iter = deque.__iter__
-cdef object _deque_reversed = deque.__reversed__
+# These see only the tail of a long list.
+cdef GetSize _deque_size = <GetSize> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_length)
+cdef GetItem _deque_get = <GetItem> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_item)
 cdef object _set_iter = set.__iter__
 cdef object _frozenset_iter = frozenset.__iter__
 
@@ -166,36 +175,34 @@ cdef inline object held(object items, Py_ssize_t at):
     return <object>PySequence_Fast_GET_ITEM(items, at)
 
 
+cdef list ends_of(object items, Py_ssize_t count):
+    """The first and the last `count` elements of a deque or long list that has twice as many."""
+    cdef Py_ssize_t at, tail_size
+    cdef list ends
+    if not isinstance(items, deque):  # the slots do not check that
+        raise TypeError("only a deque can be registered as a list")
+    front = items.middle.front if form_of(items) == FORM_BLOCKS else items
+    if _deque_size(front) >= count:
+        ends = [_deque_get(front, at) for at in range(count)]
+    else:
+        ends = items.between(0, count)
+    tail_size = _deque_size(items)
+    if tail_size < count:
+        return ends + items.between(len(items) - count, len(items))
+    for at in range(tail_size - count, tail_size):
+        ends.append(_deque_get(items, at))
+    return ends
+
+
 cdef u64 run(object items, int level) except? 0:
-    """A deque: only its ends are quick to reach."""
+    """A deque or long list: only its ends are quick to reach."""
     cdef Py_ssize_t size = len(items)
     cdef u64 state = mixed(FORM_RUN, <u64>size)
-    cdef list last
     if level >= LEVELS:
         return state
-    if size <= limit_at(level):
-        for item in _deque_iter(items):
-            state = mixed(state, walk(item, level + 1))
-        return state
-    for item in islice(_deque_iter(items), ENDS[level]):
-        state = mixed(state, walk(item, level + 1))
-    last = list(islice(_deque_reversed(items), ENDS[level]))
-    for item in reversed(last):
-        state = mixed(state, walk(item, level + 1))
-    return state
-
-
-cdef u64 run_of_blocks(object items, int level) except? 0:
-    """A long list with a packed middle, digested like a deque."""
-    cdef Py_ssize_t size = len(items)
-    cdef u64 state = mixed(FORM_RUN, <u64>size)
-    cdef Py_ssize_t ends
-    if level >= LEVELS:
-        return state
-    ends = ENDS[level] if size > limit_at(level) else size
-    for item in items.between(0, ends):
-        state = mixed(state, walk(item, level + 1))
-    for item in items.between(max(ends, size - ends), size):
+    if size > limit_at(level):
+        items = ends_of(items, ENDS[level])
+    for item in items:
         state = mixed(state, walk(item, level + 1))
     return state
 
@@ -276,10 +283,8 @@ cdef u64 walk(object value, int level) except? 0:
 cdef u64 known(object value, int form, int level) except? 0:
     """A value of one of the worker's types."""
     cdef u64 state
-    if form == FORM_RUN:
+    if form == FORM_RUN or form == FORM_BLOCKS:
         return run(value, level)
-    if form == FORM_BLOCKS:
-        return run_of_blocks(value, level)
     if form == FORM_SCORES:
         return scored(value, level)
     if form == FORM_TREE:

@@ -62,8 +62,9 @@ cdef object without_enums(object value, StoredContainers stored):
     This visits what `stored.fits` has visited, or everything if `stored` is None. There must be no
     cycle on that way.
     """
-    held = list(value) if form_of(value) == FORM_BLOCKS and stored is None else inside(value)
-    target = value if isinstance(value, deque) else held
+    target = held = value if isinstance(value, deque) else inside(value)
+    if stored is None and isinstance(value, deque):  # whose middle is slow to reach
+        held = list(value)
     chosen = None if stored is None else stored.chosen(held)
     names = places(held) if chosen is None or len(held) <= SMALL else chosen
     for name in names:

@@ -8,7 +8,6 @@
 # afterwards, so that the next fetch need not search it again.
 
 cdef extern from "Python.h":
-    void* PyType_GetSlot(PyTypeObject* kind, int slot)
     const int Py_sq_ass_item
 
 ctypedef int (*SetItem)(object items, Py_ssize_t at, object item) except -1

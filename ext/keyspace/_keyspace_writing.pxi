@@ -22,6 +22,12 @@ cdef inline bint has_lifetimes(object value) except -1:
     return Py_TYPE(value) != &PyDict_Type and PyDict_Check(value) and hasattr(value, "timetables")
 
 
+cdef inline bint is_large_deque(object value) except -1:
+    """Whether it is one of our lists, and too long to be copied for each command."""
+    cdef int form = form_of(value)
+    return (form == FORM_RUN or form == FORM_BLOCKS) and len(value) > SMALL
+
+
 cdef inline bint is_stored_as_is(object value) except -1:
     """Whether a value is valid, immutable and never packed."""
     return is_common(<PyObject*> value) or (is_narrow(<PyObject*> value) and nature(value) == PLAIN)
@@ -104,7 +110,7 @@ cdef class StoredContainers:
         if is_fixed(<PyObject*> value) or key in self.fetched or key in self.placed:
             return 0
         if nature(value) == HOLDER:  # older releases may have stored other values
-            self.fetched[key] = self.kept(inside(value))
+            self.fetched[key] = None if is_large_deque(value) else self.kept(inside(value))
             if Py_TYPE(value) == &PyDict_Type or Py_TYPE(value) == &PyList_Type:
                 self.sizes[key] = len(value)
         return 0
@@ -157,9 +163,10 @@ cdef class StoredContainers:
 
     cdef bint fits(self, object value, int depth, bint whole) except -1:
         """Whether a container's contents can be stored: all if `whole`, or else the chosen."""
-        cdef object held = inside(value)
+        cdef bint sees_ends = not whole and is_large_deque(value)
+        cdef object held = ends_of(value, 2) if sees_ends else inside(value)  # see `chosen`
         cdef Py_ssize_t holders = 2 + (held is not value)  # its place, `one`, and perhaps `held`
-        cdef Py_ssize_t size = len(held)
+        cdef Py_ssize_t size = len(value) if sees_ends else len(held)
         cdef bint is_large = not whole and size > SMALL
         cdef int kind
         if held is value and not is_large and form_of(value) == FORM_BLOCKS:

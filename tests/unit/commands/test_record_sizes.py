@@ -2,6 +2,7 @@
 
 import datetime
 import enum
+import tracemalloc
 
 import pytest
 
@@ -102,3 +103,29 @@ def test_an_older_log_replays_with_its_shared_parts():
     share(node, at)
     node.store.databases.full_checks.run(node.store, ["key"])
     assert is_shared(node.data["key"], at)
+
+
+@pytest.mark.parametrize("make", [RedisList, LongList])
+@pytest.mark.parametrize("at", [0, 1, -2, -1])
+def test_the_ends_of_a_long_list_are_checked_at_once(node, make, at):
+    fill(node, make, 10_001)
+    run(node, lambda data: data["key"][at].update(data["key"][5000]))
+    assert node.data["key"][at]["tags"] is not node.data["key"][5000]["tags"]
+    run(node, lambda data: data["key"][at].update(tags=State.PAID))
+    assert type(node.data["key"][at]["tags"]) is str
+    with pytest.raises(TypeError, match="type date"):
+        run(node, lambda data: data["key"][at].update(tags=datetime.date.min))
+
+
+@pytest.mark.parametrize("make", [RedisList, LongList])
+def test_a_change_at_the_end_of_a_long_list_does_not_copy_it(node, make):
+    length = 60_000
+    node.data["jobs"] = make(["job"] * length)
+    tracemalloc.start()
+    try:
+        run(node, lambda data: data["jobs"].pop(0))
+        run(node, lambda data: data["jobs"].append(State.PAID))
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 2 * length  # a copy takes eight bytes per element
