@@ -24,7 +24,6 @@ changes data. To all other code a `Keyspace` is a dict, and packed values are in
 
 from collections import deque
 from collections.abc import ItemsView, KeysView, ValuesView
-from itertools import islice
 
 from pyraft_fast._native import _entry
 from pyraft_fast._native._ranks import Ranks
@@ -650,6 +649,8 @@ cdef class Keyspace(GrowingDict):
             return self.put(key, str(value) if self.warm_max < 0 else packed_raw(<RawText> value))
         if self.exposed and PyDict_GetItemWithError(self, key) != <PyObject*> value:
             self.exposed.discard(key)
+        if is_packed(<PyObject*> value):
+            return self.put(key, thawed(value) if self.warm_max < 0 else value)
         if self.warm_max < 0 or is_narrow(<PyObject*> value):
             return self.put(key, value)
         if Py_TYPE(value) == &PyUnicode_Type:

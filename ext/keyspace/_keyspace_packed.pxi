@@ -3,10 +3,10 @@
 # A packed value is in snapshot encoding (`_entry.packed`), so it must survive that round trip.
 # Types are therefore compared exactly, and an outside reference to any part prevents packing.
 
+include "packed_cost.pxi"
+
 cdef enum:
     WIDE_HEAD_BYTES = 53  # how much larger a str's header is than a packed value's
-    PACKED_COST_MAX = 16384  # per collection; packing this much takes some microseconds
-    ELEMENT_COST = 16  # per element, in addition to its characters
     NESTED_PACKED_MAX = 8  # depth of nested containers
     LONG_MIN = 512  # from this length on, only the middle of a list is packed
     LONG_MAX = 65536  # up to this length, which takes some milliseconds
@@ -27,6 +27,8 @@ def pack_as(kind, int code, /):
         _kinds[code] = kind
     if _forms.get(kind) != FORM_TREE:
         _forms_by_code[<unsigned char> code] = IS_DICT if kind is dict else _forms.get(kind, 0)
+    if kind is dict or _forms.get(kind) in (FORM_RUN, FORM_ITEMS):
+        _entry.load_packed(code, kind is dict)
 
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature

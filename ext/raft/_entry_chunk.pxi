@@ -1,7 +1,18 @@
 # Decodes the items of a snapshot chunk; see _entry_items.pxi. Included by _entry.pyx.
 
+include "packed_cost.pxi"
+
 cdef enum:
     RUN_BYTES = 65536  # roughly how many bytes of items are returned as one dict
+
+cdef int[256] _texts_per_entry  # by type code: 1 in a list, 2 in a dict, or 0 for other types
+
+
+def load_packed(unsigned char code, bint is_dict, /):
+    """Declare that any list of texts, or any dict of them, is a valid value of this type."""
+    if code > 0x7F:
+        raise ValueError("the type code must encode as one byte")
+    _texts_per_entry[code] = 2 if is_dict else 1
 
 
 cdef inline bint find_bytes(
@@ -35,14 +46,56 @@ cdef inline bint find_text(In* source, Py_ssize_t* at, Py_ssize_t* size) noexcep
     return find_bytes(source, at, 0xD9, size)
 
 
+cdef object string_in(In* source, Py_ssize_t at, Py_ssize_t end):
+    """The str or bytes that fills this range, or None. A long text is raw."""
+    cdef Py_ssize_t size
+    cdef bint is_binary = 0xC4 <= source.data[at] <= 0xC6
+    cdef bint is_whole
+    if is_binary:
+        is_whole = find_bytes(source, &at, 0xC4, &size)
+    else:
+        is_whole = find_text(source, &at, &size)
+    if not is_whole or at + size != end:
+        return None
+    if is_binary:
+        return PyBytes_FromStringAndSize(<const char*> source.data + at, size)
+    if size < RAW_BYTES_MIN:
+        return word_text(<const char*> source.data + at, size)
+    return long_word(<const char*> source.data + at, size)
+
+
+cdef object collection_in(In* source, Py_ssize_t start, Py_ssize_t end, int code):
+    """The small collection of texts that fills this range as a packed value, or None."""
+    cdef bint is_dict = _texts_per_entry[code] == 2
+    cdef int lead = source.data[start]
+    cdef Py_ssize_t at, count, size
+    if lead & 0xF0 == (0x80 if is_dict else 0x90):
+        count, at = lead & 0x0F, start + 1
+    elif lead == (0xDE if is_dict else 0xDC) and start + 3 <= end:
+        count, at = <Py_ssize_t> get_be(source.data + start + 1, 2), start + 3
+    else:
+        return None
+    count *= _texts_per_entry[code]
+    if end - start + count * ELEMENT_COST > PACKED_COST_MAX:
+        return None
+    for _ in range(count):
+        if not find_text(source, &at, &size):
+            return None
+        at += size
+    return packed_new(code, source.data + start, end - start) if at == end else None
+
+
 @cython.final
 cdef class ChunkItems:
     """Iterates over the items of a chunk.
 
-    Consecutive items with a str key, a str or bytes value, the type `text_code` and no deadline are
-    returned together as one dict, in which long texts are raw. That covers most strings and the
-    rows of machines, and avoids temporary objects. Raises ProtocolError like `unpackb` when it
-    reaches bad bytes.
+    With a `text_code`, consecutive items with a str key and no deadline are returned together as
+    one dict, if their values are ready to be stored:
+
+    - a str or bytes of that type, as are most strings and the rows of machines. A long text is raw.
+    - a small collection of texts, if `load_packed` has declared its type. It stays packed.
+
+    That avoids temporary objects. Raises ProtocolError like `unpackb` when it reaches bad bytes.
     """
 
     cdef Py_buffer view
@@ -81,13 +134,13 @@ cdef class ChunkItems:
 
     def __next__(self):
         cdef In* source = &self.source
-        cdef dict texts = {}
+        cdef dict run = {}
         cdef Py_ssize_t start = source.at
-        while self.left > 0 and source.at - start < RUN_BYTES and self.add_text(texts):
+        while self.left > 0 and source.at - start < RUN_BYTES and self.add_to_run(run):
             self.left -= 1
             source.owed -= 1
-        if texts:
-            return texts
+        if run:
+            return run
         if self.left > 0:
             self.left -= 1
             source.owed -= 1
@@ -100,38 +153,33 @@ cdef class ChunkItems:
             raise ProtocolError(f"{source.size - source.at} bytes behind the items")
         raise StopIteration
 
-    cdef bint add_text(self, dict texts) except -1:
-        """Take the next item if it is a text or bytes of `text_code` without a deadline."""
+    cdef bint add_to_run(self, dict run) except -1:
+        """Take the next item if it is ready to be stored."""
         cdef In* source = &self.source
-        cdef Py_ssize_t at = source.at + 1, key_at, key_size, packed_size, value_size
-        if at >= source.size or source.data[at - 1] != 0x94:
+        cdef Py_ssize_t at = source.at + 1, key_at, key_size, value_size, value_end
+        cdef int code
+        if self.text_code < 0 or at >= source.size or source.data[at - 1] != 0x94:
             return False
         if not find_text(source, &at, &key_size):
             return False
         key_at = at
         at += key_size
-        if at >= source.size or source.data[at] != self.text_code:
+        if at >= source.size:
             return False
+        code = source.data[at]
         at += 1
-        if not find_bytes(source, &at, 0xC4, &packed_size):
+        if not find_bytes(source, &at, 0xC4, &value_size):
             return False
-        packed_size += at  # where it ends
-        if packed_size >= source.size or source.data[packed_size] != 0xC0:
+        value_end = at + value_size
+        if value_end >= source.size or source.data[value_end] != 0xC0:
             return False
-        cdef bint is_binary = 0xC4 <= source.data[at] <= 0xC6
-        cdef bint is_whole
-        if is_binary:
-            is_whole = find_bytes(source, &at, 0xC4, &value_size)
-        else:
-            is_whole = find_text(source, &at, &value_size)
-        if not is_whole or at + value_size != packed_size:
+        value = None
+        if code == self.text_code:
+            value = string_in(source, at, value_end)
+        elif _texts_per_entry[code]:
+            value = collection_in(source, at, value_end, code)
+        if value is None:
             return False
-        key = word_text(<const char*> source.data + key_at, key_size)
-        if is_binary:
-            texts[key] = PyBytes_FromStringAndSize(<const char*> source.data + at, value_size)
-        elif value_size < RAW_BYTES_MIN:
-            texts[key] = word_text(<const char*> source.data + at, value_size)
-        else:
-            texts[key] = long_word(<const char*> source.data + at, value_size)
-        source.at = packed_size + 1
+        run[word_text(<const char*> source.data + key_at, key_size)] = value
+        source.at = value_end + 1
         return True

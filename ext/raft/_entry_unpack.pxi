@@ -26,6 +26,7 @@ cdef enum:
     SHARED_WAYS = 4  # so that common texts with one hash do not keep replacing each other
 
 cdef list _shared_texts = [None] * SHARED_TEXTS  # by hash
+cdef size_t[SHARED_TEXTS] _shared_hashes  # theirs, so that a new text is compared with none
 
 
 cdef object ends_early(Py_ssize_t at):
@@ -56,14 +57,17 @@ cdef inline object take_short_text(In* source, Py_ssize_t size, int depth, Py_ss
 
 cdef object shared_text(object text):
     """The records that a handler builds share the texts in its code. So do those that we load."""
-    cdef size_t slot = <size_t> hash(text) * SHARED_WAYS % SHARED_TEXTS
+    cdef size_t text_hash = <size_t> hash(text)
+    cdef size_t slot = text_hash * SHARED_WAYS % SHARED_TEXTS
     cdef size_t at
     for at in range(slot, slot + SHARED_WAYS):
-        if _shared_texts[at] == text:
+        if _shared_hashes[at] == text_hash and _shared_texts[at] == text:
             return _shared_texts[at]
     for at in range(slot + SHARED_WAYS - 1, slot, -1):
         _shared_texts[at] = _shared_texts[at - 1]
+        _shared_hashes[at] = _shared_hashes[at - 1]
     _shared_texts[slot] = text
+    _shared_hashes[slot] = text_hash
     return text
 
 

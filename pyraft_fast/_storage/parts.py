@@ -63,8 +63,7 @@ class PartJoiner:
     ) -> Iterator[Item | dict[str, Any] | None]:
         """Yield the items that this chunk completes, and None where the caller may pause.
 
-        Dicts of strings are passed through. Raises like `add`, or ProtocolError for a malformed
-        value.
+        Dicts are passed through. Raises like `add`, or ProtocolError for a malformed value.
         """
         whole: tuple[Any, Any, Any, Any] | None
         for item in chunk:

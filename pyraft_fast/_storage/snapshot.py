@@ -293,8 +293,8 @@ def items_in_steps(
 ) -> Iterator[Item | dict[str, Any] | None]:
     """Like `read_items`, but also yields None regularly so that the caller can pause.
 
-    Strings and bytes with the type code `text_code` and no deadline are yielded in bulk, as dicts.
-    Long ones are raw there, and so are the texts at the depth that `raw_depths` gives for a type.
+    With the type code of strings, most small values are yielded in bulk; see `ChunkItems`. In the
+    other items, long texts are raw at the depth that `raw_depths` gives for their type.
     """
     joiner = PartJoiner(raw_depths)
     try:

@@ -1,4 +1,4 @@
-"""Items of a snapshot chunk: runs of strings are read as carefully as other items."""
+"""Items of a snapshot chunk: runs of small values are read as carefully as other items."""
 
 from __future__ import annotations
 
@@ -11,16 +11,22 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyraft_fast._commands.state.codes import HASH, LIST, SET, SORTED_SET
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
-from pyraft_fast._native._entry import ChunkItems, Chunks, unpackb
+from pyraft_fast._native._entry import ChunkItems, Chunks, Packed, unpackb, unpacked
 from pyraft_fast.errors import ProtocolError
 from tests.support.samples import examples
+from tests.unit.commands.fake_node import snapshot_of
 
 TEXT = 1  # the type code whose items are read in runs
 ITEMS = st.tuples(
     st.text(max_size=20) | st.binary(max_size=5),
-    st.integers(0, 2),
-    st.text(max_size=40) | st.binary(max_size=300) | st.lists(st.text(), max_size=3),
+    st.integers(0, SORTED_SET),
+    st.text(max_size=40)
+    | st.binary(max_size=300)
+    | st.lists(st.text(), max_size=3)
+    | st.dictionaries(st.text(), st.text() | st.none(), max_size=3),
     st.none() | st.none() | st.integers(0, 2**50),
 )
 
@@ -38,7 +44,9 @@ def state(items: Iterable[Any]) -> list[Any]:
     data: dict[str, Any] = {}
     for item in items:
         if isinstance(item, dict):
-            data |= {repr(key): (TEXT, repr(text), None) for key, text in item.items()}
+            for key, stored in item.items():
+                code, value = unpacked(stored) if type(stored) is Packed else (TEXT, stored)
+                data[repr(key)] = code, repr(value), None
         elif len(item) == 4:
             key, code, packed, deadline_ms = item
             data[repr(key)] = code, repr(value_of(packed)), deadline_ms
@@ -93,3 +101,33 @@ def test_keys_and_texts_of_every_length_are_read_back(size: int) -> None:
         assert list(ChunkItems(payload, TEXT)) == [{text: text}]
         with pytest.raises(ProtocolError):
             list(ChunkItems(payload[:-1], TEXT))
+
+
+@pytest.mark.parametrize("warm_max", [-1, 1])
+@pytest.mark.parametrize(("count", "is_small"), [(0, True), (15, True), (16, True), (900, False)])
+@pytest.mark.parametrize("code", [HASH, LIST, SET])
+def test_a_small_collection_is_stored_as_if_it_had_been_decoded(
+    code: int, count: int, is_small: bool, warm_max: int
+) -> None:
+    texts = [f"é\udcff{number}" * (1 + number % 5 * 20) for number in range(count)]
+    value = dict(zip(texts, texts, strict=True)) if code == HASH else texts
+    _, payload = Chunks([("key", code, value, None)], SNAPSHOT_CHUNK_BYTES).take()
+    [run] = ChunkItems(payload, TEXT)
+    assert isinstance(run, dict) == is_small
+    if is_small:
+        direct, decoded = Store(), Store()
+        direct.data.pack(warm_max)
+        decoded.data.pack(warm_max)
+        direct.data.update(run)
+        decoded.load_item("key", code, value, None)
+        assert type(direct.get_raw("key")) is type(decoded.get_raw("key"))
+        assert snapshot_of(direct) == snapshot_of(decoded)
+
+
+@pytest.mark.parametrize(
+    ("code", "value"),
+    [(HASH, ["a", "b"]), (LIST, {"a": "b"}), (SET, [["a"]]), (SORTED_SET, ["a", "b"])],
+)
+def test_a_collection_of_another_form_is_left_to_the_decoder(code: int, value: Any) -> None:
+    _, payload = Chunks([("key", code, value, None)], SNAPSHOT_CHUNK_BYTES).take()
+    assert list(ChunkItems(payload, TEXT)) == unpackb(payload)
