@@ -72,7 +72,8 @@ HOT = {
     "_index", "runner", "engine", "script_run", "scripts", "store", "strings", "words",
     "_watch", "query", "transactions", "propose", "calls", "arguments", "executor", "results",
     "_msgpack", "_raw_text", "_cython", "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
-    "_deadlines",
+    "_deadlines", "record", "scalars", "containers", "value_type", "_records",
+    "budget", "budgeted_run", "sizes",
 }  # fmt: skip
 
 

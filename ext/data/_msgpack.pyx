@@ -192,6 +192,20 @@ cdef inline Py_ssize_t take_count(Reader source, int short_lead, int lead) noexc
     return -1
 
 
+cdef inline Py_ssize_t end_of_next(Reader source) noexcept:
+    """Like `end_of_value`. Most fields are small numbers or short texts, which need no loop."""
+    cdef Py_ssize_t end = source.position + 1
+    if end > source.size:
+        return -1
+    cdef int lead = source.data[source.position]
+    if lead < 0x80:
+        return end
+    if lead & 0xE0 == 0xA0:
+        end += lead & 0x1F
+        return end if end <= source.size else -1
+    return end_of_value(source.data, source.position, source.size)
+
+
 cdef inline ascii_text(const unsigned char *data, Py_ssize_t size):
     if size < 2:  # Python shares these
         return PyUnicode_DecodeUTF8(<char *>data, size, NULL)
@@ -208,7 +222,7 @@ cdef class Reader:
     cpdef take(self):
         """Decode the next value as a whole."""
         cdef const unsigned char *at = self.data + self.position
-        cdef Py_ssize_t end = end_of_value(self.data, self.position, self.size)
+        cdef Py_ssize_t end = end_of_next(self)
         cdef Py_ssize_t size = end - self.position, head_size
         cdef uint64_t bits
         cdef double number

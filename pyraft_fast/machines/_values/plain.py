@@ -50,6 +50,8 @@ def replace_leaves(data: Any, kind: type, convert: Callable[[Any], Any]) -> Any:
     """Plain data in which all leaves of one class are converted, in keys too."""
     if type(data) is kind:
         return convert(data)
+    if type(data) is str or type(data) is int:
+        return data
     if isinstance(data, dict):
         return {
             replace_leaves(key, kind, convert): replace_leaves(part, kind, convert)

@@ -34,6 +34,7 @@ cdef class ValueType:
     cpdef keep(self, value, before=*, bint has_limits=*)
     cpdef keep_legacy(self, value, before=*, bint has_limits=*)
     cdef _simple(self, value, Purpose purpose)
+    cdef bint _only_lacks_offsets(self, bytes before, value) except -1
     cdef _bounded(self, bytes stored)
     cpdef encoded(self, value, before, Purpose strictly, Purpose leniently)
     cdef _with_parts(self, value, before, Purpose strictly, Purpose leniently)

@@ -7,11 +7,15 @@ from pyraft_fast.machines._values.purpose cimport Purpose
 cdef object UTC, datetime, Decimal
 
 
+cdef bint _is_among(kind, tuple classes) except -1
+
+
 cdef class Scalar(Codec):
     cdef readonly object hint, infos
     cdef readonly bint hides_bools
     cdef dict _members
-    cdef set _classes, _unspelled, _readable_zones
+    cdef tuple _classes, _unspelled
+    cdef set _readable_zones
     cdef bint _has_datetime, _has_decimal
     cdef object _first, _verbatim, _decode, _decode_strictly
 

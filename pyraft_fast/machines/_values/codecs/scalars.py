@@ -58,6 +58,14 @@ def _alternatives_of(hint: Any) -> list[Any]:
     return alternatives
 
 
+def _is_among(kind: Any, classes: tuple[type, ...]) -> bool:
+    """A type has few classes, so this is quicker than a set."""
+    for other in classes:  # noqa: SIM110  # a generator is slow when compiled
+        if other is kind:
+            return True
+    return False
+
+
 class Scalar(Codec):
     """A type without parts, or a union of such types. msgspec converts between their forms."""
 
@@ -81,8 +89,8 @@ class Scalar(Codec):
                 self._members.update(zip(part.values, part.values, strict=True))
             elif type(part) in CLASSES:
                 classes.add(CLASSES[type(part)])
-        self._classes = classes
-        self._unspelled = {kind for kind in classes if not issubclass(kind, SPELLED)}
+        self._classes = tuple(classes)
+        self._unspelled = tuple([kind for kind in classes if not issubclass(kind, SPELLED)])
         self._has_datetime = datetime in classes
         self._has_decimal = Decimal in classes
         self._readable_zones: set[ZoneInfo] = set()
@@ -108,9 +116,9 @@ class Scalar(Codec):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         kind = type(value)
-        if kind is self._first or kind in self._unspelled:
+        if kind is self._first or _is_among(kind, self._unspelled):
             return value
-        if kind not in self._classes:
+        if not _is_among(kind, self._classes):
             return self._lower_undeclared(value, purpose)
         if purpose.is_local:
             return value
@@ -135,7 +143,7 @@ class Scalar(Codec):
             return value + 0.0 if purpose.is_key else value
         if (kind is str or kind is int) and value in self._members:
             return value
-        if bytes in self._classes:  # these would pass for base64
+        if _is_among(bytes, self._classes):  # these would pass for base64
             if kind is str and purpose.is_call:
                 return value.encode("utf-8", "surrogateescape")
             if kind in BUFFERS:
@@ -155,7 +163,7 @@ class Scalar(Codec):
         if type(value) is float:
             if not purpose.is_key:
                 return value
-            if int in self._classes and value.is_integer():  # 1.0 equals 1
+            if _is_among(int, self._classes) and value.is_integer():  # 1.0 equals 1
                 return int(value)
             return value + 0.0  # and -0.0 equals 0.0
         if type(value) is not Decimal and isinstance(value, datetime):  # a miss is slow
@@ -166,7 +174,7 @@ class Scalar(Codec):
             if purpose.is_key:
                 return leaves.without_zeros(value)
             is_for_python = purpose.has_zones and not purpose.is_stored
-            may_be_int = is_for_python and self._has_decimal and int in self._classes
+            may_be_int = is_for_python and self._has_decimal and _is_among(int, self._classes)
             if may_be_int and value.as_tuple().exponent == 0:
                 return f"{value}E+0"  # "100" would be read as an int; see `_lift_text`
             return value
@@ -175,7 +183,7 @@ class Scalar(Codec):
         return value
 
     def _spelled_datetime(self, value: Any, purpose: Purpose) -> Any:
-        if value.tzinfo is UTC or datetime not in self._classes:
+        if value.tzinfo is UTC or not _is_among(datetime, self._classes):
             return value
         if value.tzinfo is not None:
             return leaves.lower_datetime(value, purpose)
@@ -193,13 +201,13 @@ class Scalar(Codec):
         if self.is_foreign:
             return False
         kind = type(value)
-        if kind is self._first or kind in self._classes:
+        if kind is self._first or _is_among(kind, self._classes):
             return True
         return kind is str and type(self._members.get(value)) is str
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         kind = type(data)
-        if kind is self._first or kind in self._classes:
+        if kind is self._first or _is_among(kind, self._classes):
             return data
         if self._members and (kind is str or kind is int) and data in self._members:
             return self._members[data]
@@ -220,12 +228,12 @@ class Scalar(Codec):
                 return leaves.lift_zoned(text, purpose)
             if text[10:11] == leaves.FOLDED and not purpose.is_text:
                 return leaves.lift_folded(self._decode(encode(text)))
-        if purpose.is_answer and bytes in self._classes:  # it came over a connection
+        if purpose.is_answer and _is_among(bytes, self._classes):  # it came over a connection
             return text.encode("utf-8", "surrogateescape")
         if self._has_decimal and not purpose.is_text:
             # In `Decimal | float`, msgspec would make a float of "19.90". But a connection turns
             # an `int` into text too.
-            may_be_int = not purpose.is_stored and int in self._classes
+            may_be_int = not purpose.is_stored and _is_among(int, self._classes)
             if is_decimal(text) and not (may_be_int and text.lstrip("-").isdigit()):
                 return Decimal(text)
         return None
