@@ -7,10 +7,10 @@ command's second word tells its handler what to do.
 from __future__ import annotations
 
 from collections import deque
-from contextlib import nullcontext
 from copy import copy
 from functools import partial
 from operator import attrgetter
+from threading import RLock
 from types import SimpleNamespace
 from typing import Any
 
@@ -199,12 +199,13 @@ class World:
             tracker=SimpleNamespace(),
             changes=SimpleNamespace(tracking=SimpleNamespace(end=id), on_expired={}),
             data={},
+            deadlines=None,
             outcome=SimpleNamespace(log=[]),
             databases=SimpleNamespace(enter=lambda _: SimpleNamespace(data={}), first_keys={}),
             begin=self.noted("begin"),
             begin_read=self.noted("begin read"),
         )
-        self.host: Any = SimpleNamespace(data_lock=nullcontext(), store=store, name="host")
+        self.host: Any = SimpleNamespace(data_lock=RLock(), store=store, name="host")
         self.host.command_gate = Gate()
         gate: Any = PlayedQueue()
         gate.clock_ms, gate.behind, gate.applied = 7, [1], self.noted("applied")

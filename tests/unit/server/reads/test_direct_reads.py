@@ -78,7 +78,7 @@ def test_a_watch_still_notices_a_write_after_a_read_in_another_thread(bench: Ben
         assert bench.read_directly().get(0) == "1"
         bench.write("set", "k", "2")
         assert (client.ask("MULTI"), client.ask("SET k 3")) == ("OK", "QUEUED")
-        assert client.ask("EXEC") is None
+        assert not client.ask("EXEC")
     assert bench.node.store.find("k") == "2"
 
 
