@@ -74,6 +74,7 @@ HOT = {
     "_msgpack", "_raw_text", "_cython", "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
     "_deadlines", "record", "scalars", "containers", "value_type", "_records",
     "budget", "budgeted_run", "sizes",
+    "_entry", "_keyspace", "command_stats",
 }  # fmt: skip
 
 

@@ -27,8 +27,13 @@ SLOW_PASSES = (
     "rerun-cse-after-loop", "schedule-insns2", "thread-jumps", "tree-loop-optimize", "tree-pta",
     "tree-vectorize", "tree-vrp",
 )  # fmt: skip
-# Hot code gets these two back. They remove the repeated tests of a number's tag or an error flag.
-HOT_FLAGS = {"-O1": "-O2", "-fno-thread-jumps": "-fthread-jumps", "-fno-tree-vrp": "-ftree-vrp"}
+# Hot code is worth a longer build. Its two passes remove repeated tests of a tag or an error flag.
+HOT_FLAGS = {
+    "-O1": "-O2",
+    "-fno-thread-jumps": "-fthread-jumps",
+    "-fno-tree-vrp": "-ftree-vrp",
+    "-DCYTHON_INLINE=": "-DCYTHON_INLINE=inline",
+}
 # Cython's macro for the code that sets up a module, which is long and runs once.
 UNOPTIMIZED_SETUP = '-DCYTHON_SMALL_CODE=__attribute__((cold,optimize("O0")))'
 
