@@ -92,8 +92,8 @@ WORKLOADS = {
 }
 CALLGRIND = "valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=out"
 STOPPED_CLOCK = Path(__file__).with_name("stopped_clock.c")
-SAMPLES = 9  # with pipelines; without them a sample is shorter, and varies more
-LONE_ROUNDS = 8  # in each sample of a lone client
+SAMPLES = 9  # or three times as many if each client sends one command, which varies more
+LONE_ROUNDS = 16  # in each sample of a lone client, since one entry in 16 is digested
 
 
 class Row(NamedTuple):
@@ -197,7 +197,7 @@ class CountedNode:
             self.listener.sendall(b"HELLO 3\r\nCLIENT TRACKING ON BCAST\r\n")
         rounds = LONE_ROUNDS if row.clients == 1 else 1
         samples = []
-        for _ in range(SAMPLES if row.depth > 1 else 3 * SAMPLES):
+        for _ in range(SAMPLES if rounds * row.depth > 1 else 3 * SAMPLES):
             for _ in range(rounds):
                 self.send_round(row)
             samples.append(self.dump())
