@@ -12,8 +12,8 @@ from pyraft_fast import raft
 
 
 @raft.callers_database
-def do_cas(node, words):
-    _, key, expected, value = words
+@raft.write_handler
+def cas(node, key: raft.Key, expected: str, value: str):
     held = node.data.get(key)
     if held is None and expected.lower() != "none":
         return None
@@ -24,6 +24,4 @@ def do_cas(node, words):
 
 
 if __name__ == "__main__":
-    node = raft.make_default_node()
-    node.worker.handler["cas"] = [do_cas, "we", 3, 3]  # function, write + log entry, 3 to 3 words
-    raise SystemExit(node.run())
+    raise SystemExit(raft.make_default_node(handlers=[cas]).run())

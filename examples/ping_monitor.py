@@ -1,5 +1,8 @@
 """A distributed health check: a target is down when two thirds of the nodes say so.
 
+This example shows pyraft's style: a subclass of RaftNode with a thread of its own. For a new
+program, start from url_checker.py.
+
 A target is HOST:PORT, and is up if it accepts a TCP connection.
 
     python3 ping_monitor.py -a 127.0.0.1:5010 -i 1 --targets 127.0.0.1:80,127.0.0.1:22

@@ -5,12 +5,10 @@ A session is a key session_NAME that holds the time it was last seen, in epoch s
     python3 session_checker.py -a 127.0.0.1:5010 -i 1 --every 5
     redis-cli -p 5010 set session_ann $(date +%s)
 
-One long-lived thread does the work whenever its node leads. A new leader may report a session that
-the old one has already reported.
+The check is a leader task. A new leader may report a session that the old one has already reported.
 """
 
 import argparse
-import threading
 import time
 
 from pyraft_fast import raft
@@ -26,21 +24,16 @@ def report(name, last_seen, lifetime):
     print(f"session {name} is {word} (age: {age:.0f} s)", flush=True)
 
 
-def check_sessions(node):
-    while not node.shutdown_flag:
-        if node.state == "l":
-            with node.data_lock:
-                found = {key: seen for key, seen in node.data.items() if key.startswith("session_")}
-            for name, last_seen in found.items():
-                report(name, last_seen, node.args.lifetime)
-        node.shutdown_event.wait(node.args.every)
+def check_sessions(node, token, ending):
+    while not ending.wait(node.args.every):
+        with node.data_lock:
+            found = {key: seen for key, seen in node.data.items() if key.startswith("session_")}
+        for name, last_seen in found.items():
+            report(name, last_seen, node.args.lifetime)
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--every", type=float, default=5.0, help="seconds between rounds")
     parser.add_argument("--lifetime", type=float, default=60.0, help="seconds a session lives")
-    node = raft.make_default_node(parser)
-    node.start()
-    threading.Thread(target=check_sessions, args=(node,)).start()
-    node.join()
+    raise SystemExit(raft.make_default_node(parser, leader_tasks=[check_sessions]).run())

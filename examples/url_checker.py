@@ -4,23 +4,21 @@
     redis-cli -p 5010 set url_docs http://127.0.0.1:8000/
     redis-cli -p 5010 get state_url_docs
 
-One long-lived thread does the work whenever its node leads, so a node never runs two checkers. A
-deposed leader may keep checking for a moment before it finds out. Each result therefore carries its
-author's term, and `found` rejects results from an old leader.
+The check is a leader task. A paused leader may finish a check after another node has taken over.
+Each result therefore carries its task's token, and `found` rejects results from an old leader.
 """
 
 import argparse
-import threading
 import urllib.request
 
 from pyraft_fast import raft
 
 
-def do_found(node, words):
-    _, term, name, state = words
-    if int(term) < node.data.get("found_term", 0):
-        raise raft.RaftException(f"there is a newer leader than that of term {term}")
-    node.data["found_term"] = int(term)
+@raft.write_handler
+def found(node, token: int, name: str, state: str):
+    if token < node.data.get("found_token", 0):
+        raise raft.RaftException(f"there is a newer leader than that of token {token}")
+    node.data["found_token"] = token
     node.data[f"state_{name}"] = state
     return True
 
@@ -37,31 +35,19 @@ def check(name, url, seconds):
     return "ok"
 
 
-def check_all(node, term):
-    with node.data_lock:
-        urls = {key: url for key, url in node.data.items() if key.startswith("url_")}
-    for name, url in urls.items():
-        state = check(name, url, node.args.every)
-        if node.state != "l":
-            return
-        answer = node.request("found", term, name, state)
-        if not answer:
-            print(f"url {name}: {answer}", flush=True)
-
-
-def check_urls(node):
-    while not node.shutdown_flag:
-        term = node.term  # read before the state, so that it is never too new
-        if node.state == "l":
-            check_all(node, term)
-        node.shutdown_event.wait(node.args.every)
+def check_urls(node, token, ending):
+    while not ending.wait(node.args.every):
+        with node.data_lock:
+            urls = {key: url for key, url in node.data.items() if key.startswith("url_")}
+        for name, url in urls.items():
+            state = check(name, url, node.args.every)
+            if ending.is_set():
+                return
+            node.call("found", token, name, state)
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--every", type=float, default=5.0, help="seconds between rounds")
-    node = raft.make_default_node(parser)
-    node.worker.handler["found"] = [do_found, "we", 3, 3]
-    node.start()
-    threading.Thread(target=check_urls, args=(node,)).start()
-    node.join()
+    node = raft.make_default_node(parser, handlers=[found], leader_tasks=[check_urls])
+    raise SystemExit(node.run())
