@@ -123,7 +123,7 @@ def _parser() -> argparse.ArgumentParser:
         "-a", dest="addr", metavar="IP:PORT", help="its address from now on (default: as before)"
     )
     parser.add_argument(
-        "--all-groups", action="store_true", help="recover every group of a machine with --groups"
+        "--all-groups", action="store_true", help="recover every group of a host with --groups"
     )
     parser.add_argument("--dry-run", action="store_true", help="only report what would be done")
     parser.add_argument("--yes", action="store_true", help="do it without asking")

@@ -151,7 +151,7 @@ def _doctor(node: AdminHost) -> Verbatim:
     if peak > max(_HIGH_RATIO * used, used + _NOTABLE_BYTES):
         problems.append(
             f"Memory use peaked at {peak // MIB:,} MB and is {used // MIB:,} MB now. "
-            "Size the machine for the peak."
+            "Size the host for the peak."
         )
     if info["mem_fragmentation_ratio"] > _HIGH_RATIO and unused > _NOTABLE_BYTES:
         problems.append(

@@ -55,7 +55,7 @@ def refuse_stranger(settings: Settings, lets_in: bool, peer: str, local: str) ->
     return Denied(
         "Redis is running in protected mode because protected mode is enabled and no password is "
         "set for the default user. In this mode connections are only accepted from the node's own "
-        "machine. If you want to connect from external computers, start the node with "
+        "host. If you want to connect from external computers, start the node with "
         "--requirepass, or without --protected, or send 'CONFIG SET protected-mode no' from the "
-        "machine that it runs on."
+        "host that it runs on."
     )

@@ -17,8 +17,8 @@ from pyraft_fast._server.sharding.topology import Report
 from pyraft_fast.errors import RaftException
 
 STOPPING_ADVICE: Final = (
-    "Under --groups, restart the machines one at a time with a lower number, because stopping a "
-    "node stops its machine. Otherwise stop its nodes. Then delete its files"
+    "Under --groups, restart the hosts one at a time with a lower number, because stopping a "
+    "node stops all on its host. Otherwise stop its nodes. Then delete its files"
 )
 POLL_SECONDS: Final = 0.3
 HURRIED_SECONDS: Final = 0.1  # while a group elects a leader
