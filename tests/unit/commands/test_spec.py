@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,10 @@ from tests.unit.server.rows_of import rows_of
 
 PAGE = ROOT / "docs" / "commands.md"
 ONE = Keys(1, 1, 1)
+OUR_OWN = {
+    "add_node", "checkpoint", "client consistency", "cluster ungroup", "del_node", "getdump",
+    "getlog",
+}  # fmt: skip
 
 
 @pytest.mark.parametrize(
@@ -84,26 +89,41 @@ def test_ready_made_machine_ignores_the_selected_database(tmp_path: Path) -> Non
     assert (length.spec.source, length.offset) == (Source.BUILT_IN, -1)
 
 
-def row_of(name: str, command: CommandSpec) -> str:
-    syntax = f"{name.upper()} {command.syntax}".rstrip().replace("|", "\\|")
-    kind = "" if command.local else command.kind
-    return f"| `{syntax}` | {command.summary} | {kind} |\n"
+def is_our_own(name: str, command: CommandSpec) -> bool:
+    """Whether readers cannot look the command up in the manual of Redis or Valkey."""
+    return name.startswith("raft") or command.group == "tree" or name in OUR_OWN
+
+
+def listed_commands() -> Iterator[tuple[str, str, CommandSpec]]:
+    """Yield each command's group, name and spec. Subcommands stand for their command."""
+    for name, command in sorted(SPECS.items()):
+        if name == "raft.shutdown":
+            continue
+        parts = {f"{name} {word}": one for word, one in command.subcommands.items()}
+        for full_name, one in sorted((parts or {name: command}).items()):
+            if not full_name.endswith(" help") and not one.summary.startswith("Refused"):
+                yield command.group, full_name, one
 
 
 def page_as_it_should_be() -> str:
-    """The page, with a table for each group of commands that is made from the specs."""
-    groups = defaultdict(list)
-    for name, command in sorted(SPECS.items()):
-        if command.summary.startswith("Refused") or name == "raft.shutdown":
-            continue
-        rows = groups[command.group]
-        rows.append(row_of(name, command))
-        for word, one in sorted(command.subcommands.items()):
-            if word != "help":
-                rows.append(row_of(f"{name} {word}", one))
-    head = "| command | what it does | kind |\n| --- | --- | --- |\n"
-    tables = (f"\n## {group}\n\n{head}{''.join(groups[group])}" for group in sorted(groups))
-    return PAGE.read_text().partition("\n## ")[0] + "".join(tables)
+    """The page, with a table of our own commands and the syntax of all others."""
+    page = PAGE.read_text().partition("\n## ")[0]
+    page += "\n## Our own commands\n\n| command | what it does | kind |\n| --- | --- | --- |\n"
+    groups = defaultdict(lambda: defaultdict(list))
+    for group, name, command in listed_commands():
+        syntax = f"{name.upper()} {command.syntax}".rstrip()
+        kind = "local" if command.local else command.kind
+        if is_our_own(name, command):
+            cell = syntax.replace("|", "\\|")
+            page += f"| `{cell}` | {command.summary} | {kind} |\n"
+        else:
+            groups[group][kind].append(syntax)
+    for group, kinds in sorted(groups.items()):
+        page += f"\n## {group}\n"
+        for kind, lines in sorted(kinds.items()):
+            listing = "\n".join(lines)
+            page += f"\n{kind.capitalize()}:\n\n```text\n{listing}\n```\n"
+    return page
 
 
 def test_the_reference_lists_all_commands() -> None:
