@@ -45,10 +45,10 @@ nav:
   - Start:
       - Overview: index.md
       - contents.md
+      - install.md
       - Tutorial: tutorial.md
       - from-pyraft.md
       - from-redis.md
-      - faq.md
   - Understand:
       - how-it-works.md
       - guarantees.md
@@ -69,7 +69,6 @@ nav:
       - changing.md
       - large-jobs.md
       - migrations.md
-      - applications.md
       - zookeeper.md
   - Operate:
       - production.md
@@ -77,7 +76,6 @@ nav:
       - sizing.md
       - deployment.md
       - backup.md
-      - archive.md
       - erasing.md
       - security.md
       - monitoring.md
@@ -88,13 +86,12 @@ nav:
       - api.md
       - commands.md
       - settings.md
-      - metrics.md
       - limits.md
       - redis-differences.md
       - edge-cases.md
-      - repairs.md
       - performance.md
       - CHANGELOG.md
+      - advisories.md
       - security-policy.md
   - Contributing:
       - CONTRIBUTING.md

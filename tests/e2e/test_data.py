@@ -35,7 +35,8 @@ from tests.e2e.redis_source import source as source
 from tests.support.certificates import Authority
 
 PAGES = "".join((ROOT / "docs" / name).read_text() for name in ("from-redis.md", "backup.md"))
-BLOCKS = re.findall(r"```sh\n(.*?)```", PAGES, re.DOTALL)
+# test_archive.py covers the sections on archives.
+BLOCKS = re.findall(r"```sh\n(.*?)```", PAGES.partition("## Undo a mistake")[0], re.DOTALL)
 PRODUCT = [sys.executable, "-m", "pyraft_fast"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
 

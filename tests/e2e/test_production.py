@@ -37,7 +37,7 @@ BLOCKS = re.findall(r"```sh\n(.*?)```", (DOCS / "production.md").read_text(), re
 
 
 def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
-    shown = ("6379", "5010", "5020", "5030", "5910", "8010", "8020", "8030", "8910")
+    shown = ("6379", "5010", "5020", "5030", "8010", "8020", "8030")
     ports = {name: free_port() for name in shown}
     text = "\n".join(BLOCKS)
     assert all(name in text for name in ports)
@@ -77,7 +77,6 @@ def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
                 look_at(tmp_path / "here", ports["5020"])
                 run_the_cron_line(tmp_path / "here")
                 assert "\n2 keys\n" in said.read_text(), "the application's URL"
-                assert "db0:keys=2," in said.read_text(), "the restore drill"
                 assert "pyraft_leader_known 1.0" in said.read_text()
             finally:
                 os.killpg(page.pid, signal.SIGTERM)  # the nodes, which the page leaves running

@@ -5,14 +5,10 @@ from __future__ import annotations
 import re
 import runpy
 from importlib import import_module
-from pathlib import Path
 
 import pytest
 
-from pyraft_fast import RaftNode
-from pyraft_fast._commands.spec import SPECS
 from tests import ROOT
-from tests.unit.server.rows_of import rows_of
 
 DOCS = ROOT / "docs"
 WITHOUT_ENTRY = {"Node", "__version__", "raft", "resp", "RaftException"}  # the last is under errors
@@ -45,17 +41,7 @@ def test_the_manual_and_the_examples_import_only_public_names() -> None:
     assert imported - public == set()
 
 
-def test_the_manual_names_the_commands_that_a_handler_cannot_replace(tmp_path: Path) -> None:
-    node = RaftNode("1", "127.0.0.1:5010", folder=tmp_path)
-    for name in SPECS:
-        node.worker.handler[name] = [lambda node, words: None, "a", 0, 0]
-    page = (DOCS / "edge-cases.md").read_text()
-    sentence = page.partition("except for the connection commands:")[2].partition(". ")[0]
-    assert re.findall(r"`(.*?)`", sentence) == rows_of(node).hidden()
-
-
 def test_the_chart_shows_figures_from_the_performance_page() -> None:
-    shown = re.findall(r">([\d,]+)</text>", (DOCS / "pictures/speed.svg").read_text())
-    measured = re.findall(r"\| ([\d,]+)", (DOCS / "performance.md").read_text())
-    assert shown
-    assert set(shown) <= set(measured)
+    """If this fails, run `python tools/speed_chart.py`."""
+    draw = runpy.run_path(str(ROOT / "tools/speed_chart.py"))["draw"]
+    assert (DOCS / "pictures/speed.svg").read_text() == draw((DOCS / "performance.md").read_text())

@@ -1,6 +1,6 @@
 """Every metric of a node: its name, its meaning and its source in `_server.process.usage`.
 
-Tests check docs/metrics.md, the dashboard and the alerts against this table.
+Tests check docs/monitoring.md, the dashboard and the alerts against this table.
 """
 
 from __future__ import annotations

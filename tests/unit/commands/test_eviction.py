@@ -168,7 +168,7 @@ def test_uses_never_change_what_a_command_answers(node) -> None:
     assert UsageHandler(answer, uses, lambda words: words[9])(node, ["get"]) == 1
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 15), reason="its arenas are not read; see limits.md")
+@pytest.mark.skipif(sys.version_info >= (3, 15), reason="its arenas are not read; see install.md")
 def test_memory_is_free_when_keys_have_gone_though_the_process_holds_it() -> None:
     values = {at: "x" * 200 + str(at) for at in range(100_000)}
     before = free_bytes()

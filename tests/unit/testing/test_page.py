@@ -13,21 +13,18 @@ assert Cluster and fuzz  # import them once, not in each nested pytest run
 
 
 (ORDERS, *_) = blocks("machines.md", "python")
-FIRST, FAULTS, WEB, BILLING, BILL, SEQUENCES = blocks("testing-programs.md", "python")
+FIRST, FAULTS, BILLING, BILL, SEQUENCES = blocks("testing-programs.md", "python")
 DIFFERS, SHORTEST, REPLAYED = blocks("testing-programs.md", "text")
 
 
 @pytest.mark.parametrize(
     ("text", "printed"),
-    sample(4, [(FIRST, ""), (BILL, DIFFERS), (FAULTS, ""), (WEB, ""), (SEQUENCES, SHORTEST)]),
-    ids=["first", "bill", "faults", "web", "sequences"],
+    sample(3, [(FIRST, ""), (BILL, DIFFERS), (FAULTS, ""), (SEQUENCES, SHORTEST)]),
+    ids=["first", "bill", "faults", "sequences"],
 )
 def test_an_example_does_what_the_page_says(
     pytester: pytest.Pytester, text: str, printed: str
 ) -> None:
-    if text is WEB:
-        pytest.importorskip("httpx2")  # for the test client
-        pytest.importorskip("fastapi.testclient")  # once, not in the nested run
     pytester.makeconftest("from pyraft_fast.testing.plugin import cluster")
     pytester.makepyfile(orders=ORDERS, billing=BILLING, test_page=text)
     pytester.syspathinsert()

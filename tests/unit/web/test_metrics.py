@@ -1,6 +1,6 @@
 """The metrics are one table: a node exports it, and the page, the alerts and the dashboard use it.
 
-`python -m tests.unit.web.test_metrics` prints the table for docs/metrics.md.
+`python -m tests.unit.web.test_metrics` prints the table for docs/monitoring.md.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pyraft_fast._tools.data.archive_metrics import LAG, LOSS
 from tests import ROOT
 
 EXAMPLES = ROOT / "examples" / "monitoring"
-PAGE = ROOT / "docs" / "metrics.md"
+PAGE = ROOT / "docs" / "monitoring.md"
 WORDS = re.compile(r"\b(pyraft_\w+|up)\b")
 MS = 1_000_000
 
