@@ -6,7 +6,7 @@ from pyraft_fast._commands.envelope cimport (
 from pyraft_fast.protocol._answers cimport PackedAnswer, RawReply
 
 cpdef _record(name, number, until_ms, sessions)
-cdef bytes _encoded(value)
+cdef bytes _encoded(value, command)
 
 
 cdef class Once:
@@ -18,7 +18,7 @@ cdef class Once:
     cpdef NumberedWrite parse(self, words)
     cpdef run(self, context, words)
     cpdef admit(self, NumberedWrite write, words)
-    cpdef record(self, NumberedWrite write, value)
+    cpdef record(self, NumberedWrite write, value, command=*)
     cdef bytes _stored_form(self, PackedAnswer answer)
     cpdef newest(self, name, time_ms)
     cpdef find(self, NumberedWrite write)

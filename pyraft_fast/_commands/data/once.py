@@ -31,7 +31,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Hashable
-from functools import partial
+from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -87,7 +87,6 @@ WAITED_MS: Final = 10_000  # time allowed for a blocked write to reach the log o
 CHECK_BYTES: Final = 8 * MIB  # check the total size after storing this many bytes of answers
 SPELLINGS_MAX: Final = 4096  # size of the cache of command names
 DETAILS_MAX: Final = 1024  # sessions for which the details of an exception are kept
-_SOURCE: Final = SimpleNamespace(name=ONCE, write=True)  # of an answer that cannot be encoded
 
 
 class Once:
@@ -138,7 +137,7 @@ class Once:
             return value
         if context.store is not self._store:  # see `record`; each database has its own waiters
             context.store.tracker.touch((ONCE, write.session))
-        return self.record(write, value)
+        return self.record(write, value, inner_name(words))
 
     def admit(self, write: NumberedWrite, words: Words) -> PackedAnswer | RawReply | None:
         """Like `find`, with all other reasons for which the write would not run now."""
@@ -161,7 +160,7 @@ class Once:
             )
         return None
 
-    def record(self, write: NumberedWrite, value: object) -> object:
+    def record(self, write: NumberedWrite, value: object, command: object = ONCE) -> object:
         """Record that a write has used up its number, and return the reply for its answer."""
         name = write.session
         number = write.number
@@ -178,7 +177,7 @@ class Once:
         if type(value) is PackedAnswer:
             self._keep(name, self._stored_form(value))
             return value
-        encoded = _encoded(value)
+        encoded = _encoded(value, command)
         self._keep(name, encoded)
         if isinstance(value, RaftException):
             return self._record_error(write, value, encoded)
@@ -188,7 +187,7 @@ class Once:
         if self._store.level >= PACKED_REPEATS:
             return PACKED + answer.data
         # A node of release 0.7 may get the stored answers in a snapshot.
-        return encode(unpack_plain(answer.data), 3, _SOURCE)
+        return encode(unpack_plain(answer.data), 3, _source(ONCE))
 
     def _record_error(self, write: NumberedWrite, error: RaftException, encoded: bytes) -> RawReply:
         """Keep the details of an exception for a repeat, and return its reply."""
@@ -326,13 +325,19 @@ def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:
         sessions.set_deadline(name, known_until_ms + MINUTE_MS)
 
 
-def _encoded(value: object) -> bytes:
+@lru_cache(maxsize=SPELLINGS_MAX)
+def _source(command: object) -> SimpleNamespace:
+    """The handler that an error names if its answer cannot be encoded."""
+    return SimpleNamespace(name=unpinned(str(command).lower()), write=True)
+
+
+def _encoded(value: object, command: object) -> bytes:
     """Encode an answer in RESP3."""
     if type(value) is dict and len(value) == 1 and BYPASS in value:
         return bypassed_bytes(value)
     if type(value) is RawReply:
         return bytes(value.data)
-    return encode(value, 3, _SOURCE)
+    return encode(value, 3, _source(command))
 
 
 def again(wait: Wait, words: Words, now_ms: int) -> Wait:

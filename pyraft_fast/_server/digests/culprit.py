@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._server.digests.judge import (
     PAIRS_MAX,
     DigestReply,
@@ -72,7 +73,7 @@ class CulpritSearch:
         high = self.index or min(peer.differs for peer in peers)
         low = self.index or min(high, *(peer.agreed + 1 for peer in peers))
         where = f"entry {high}" if low == high else f"entries {low} to {high}"
-        names = self._track.names_between(low, high)
+        names = [name for name in self._track.names_between(low, high) if name != ONCE]
         more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
         what = f"one of {', '.join(map(repr, names[:NAMES_SHOWN]))}{more}" if names else "a command"
         return f"in {where}, {what} had a different result"
