@@ -6,8 +6,19 @@ import re
 from typing import Final
 
 REDACTED: Final = "(redacted)"
-SECRET_NAME: Final = re.compile(r"password|passphrase|secret", re.IGNORECASE)
-SECRET_VALUE: Final = re.compile(rf"((?:{SECRET_NAME.pattern})\w*['\"]?\s*[=:]).*", re.I | re.S)
+MASK: Final = "**********"  # as pydantic writes a secret
+SECRET_NAME: Final = re.compile(
+    r"""
+    password | passwd | passphrase | credential
+    | secret (?!ar[iy])  # but not a secretary
+    # A plain key or token is seldom secret: think of a dict's key, or a lock's token.
+    | (?:access|api|auth|bearer|encryption|private|refresh|session|signing) [_-]? (?:key|token)
+    """,
+    re.IGNORECASE | re.VERBOSE,
+)
+SECRET_VALUE: Final = re.compile(
+    rf"((?:{SECRET_NAME.pattern})\w*['\"]?\s*[=:]).*", SECRET_NAME.flags | re.DOTALL
+)
 
 
 def without_secret_values(message: str) -> str:

@@ -128,7 +128,7 @@ class Redactor:
         self._has_records = any(isinstance(member.bare, RecordCodec) for member in members)
 
     def shown(self, value: Any) -> Any:
-        return REDACTED if self._hides_all else self._hidden(self._form.shown(value))
+        return REDACTED if self._hides_all else self._hidden(self._form.inspected(value))
 
     def fields(self, key: str, value: Any) -> dict[str, Any]:
         """An item's data by column."""

@@ -18,6 +18,7 @@ from pyraft_fast._commands.spec import ADMIN, Commands
 from pyraft_fast._commands.words import Words, option, positive, syntax_error
 from pyraft_fast._limits import KIB
 from pyraft_fast._native._elements import keys_at
+from pyraft_fast._redaction import MASK
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("cluster")
@@ -107,6 +108,8 @@ def _stored(lineage: Any, attribute: str) -> dict[str, Any]:
     is_known = lineage.is_recorded(lineage.newest) and not entry.removed and is_complete
     if not (is_known and traits.is_shown_as_stored and table.names.kind in (str, int)):
         return {}
+    if _secret_commands(table):
+        return {}
     is_raw = table.form.is_simple
     return {"stored": {"title": table.title, "serial": entry.serial, "is_raw": is_raw}}
 
@@ -130,10 +133,14 @@ def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
         except (msgspec.DecodeError, ValueError):
             raise CommandError(f"the keys of {table.title} are {table.names.title}") from None
         keys = [key] if key in table else []
+    secret_commands = _secret_commands(table)
     items, size_bytes = [], 0
     for key in islice(keys, most):
         pair = _encoded(table.names, key), _encoded(table.form, table[key])
-        items.append([*map(json.loads, pair)])
+        shown_key, value = map(json.loads, pair)
+        if secret_commands and table[key].command in secret_commands:
+            value = _masked_timer(value)
+        items.append([shown_key, value])
         size_bytes += sum(map(len, pair))
         if size_bytes > PAGE_BYTES:
             break
@@ -144,6 +151,17 @@ def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
         "items": items,
         "next": end if item is None and end < count else 0,
     }
+
+
+def _secret_commands(table: Any) -> set[str]:
+    """For a table of timers, the writes that take a secret. Other tables have none."""
+    return getattr(table, "secret_commands", set())
+
+
+def _masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
+    if isinstance(timer, str):  # it was cut
+        return MASK
+    return {**timer, "arguments": MASK}
 
 
 def _names(table: Any, start: int, stop: int) -> Iterable[str]:
@@ -158,7 +176,7 @@ def _encoded(form: Any, value: Any) -> bytes:
     if isinstance(value, str | bytes) and len(value) > VALUE_BYTES_MAX:
         return _cut(repr(value[:VALUE_BYTES_MAX]))
     try:
-        data = msgspec.json.encode(form.shown(value))
+        data = msgspec.json.encode(form.inspected(value))
     except (TypeError, ValueError, OverflowError):
         data = json.dumps(repr(value)).encode()
     return data if len(data) <= VALUE_BYTES_MAX else _cut(data.decode())

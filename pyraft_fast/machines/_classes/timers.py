@@ -106,6 +106,12 @@ class TimerTable(StoredDict):
         super().__init__(title, transaction, names, form)
         self._writes = {name: method for name, method in methods.items() if method.is_write}
         self._functions = {name: method.positional for name, method in self._writes.items()}
+        # Arguments are stored as plain data, so only the method can tell that they are secret.
+        self.secret_commands = {
+            name
+            for name, method in self._writes.items()
+            if any(form.traits.has_secrets for form in method.forms)
+        }
         self._by_due: Index[Timer] = Index(title, "due").over(self)
         self._by_clock: Index[Timer] = Index(title, "clock", "due").over(self)
         self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)

@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias, get_args, get_origin
 from msgspec import ValidationError
 from msgspec import inspect as kinds
 
+from pyraft_fast._redaction import MASK
 from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.codecs import Scalar
 from pyraft_fast.machines._values.equality import is_comparable, is_same
@@ -17,7 +18,7 @@ from pyraft_fast.machines._values.foreign_records import ForeignRecord, find_rec
 from pyraft_fast.machines._values.iterators import listed
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import plain
-from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.purpose import INSPECT, Purpose
 
 RECORD_SCHEMAS: Final = ("model", "dataclass", "typed-dict")
 FieldPlaces: TypeAlias = list[tuple[dict[str, Any], Any]]  # each record's data, and the value
@@ -138,7 +139,7 @@ class Foreign(Custom):
 
     def _data_of(self, value: Any, purpose: Purpose) -> Any:
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
-            return plain(value.get_secret_value())
+            return MASK if purpose is INSPECT else plain(value.get_secret_value())
         if type(value) is str and self.is_text:
             return value
         return self.written(value, purpose.is_shown)

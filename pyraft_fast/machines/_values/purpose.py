@@ -81,3 +81,4 @@ RETURN: Final = Purpose("answer", "zones", "returned")
 RECEIVE: Final = Purpose("answer", "zones", "stored")  # an answer in its stored form
 HAND_OVER: Final = Purpose("answer", "zones", "returned", "local")
 SHOW: Final = Purpose("answer", "shown")
+INSPECT: Final = Purpose(*SHOW.rules)  # for an operator, who sees no secret even outside a model

@@ -33,6 +33,7 @@ from pyraft_fast.machines._values.purpose import (
     CALL_WITH_OFFSETS,
     ENCODE,
     HAND_OVER,
+    INSPECT,
     KEY,
     LEGACY_ENCODE,
     LEGACY_STORE,
@@ -273,10 +274,14 @@ class ValueType:
             self._read_back(Way.ANSWER, value, encoded)
         return encoded
 
-    def shown(self, value: Any) -> Any:
+    def shown(self, value: Any, purpose: Purpose = SHOW) -> Any:
         """A value as plain data for people and for Redis clients."""
-        data = self.root.lower(value, SHOW)
+        data = self.root.lower(value, purpose)
         return msgspec.to_builtins(data, builtin_types=plain.KEPT, enc_hook=plain.as_output)
+
+    def inspected(self, value: Any) -> Any:
+        """Like `shown`, with every secret masked."""
+        return self.shown(value, INSPECT)
 
     def copy(self, value: Any) -> Any:
         """An answer for a caller in this process. It shares only leaves, which cannot change."""

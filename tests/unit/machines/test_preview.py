@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import date
@@ -10,7 +11,8 @@ from typing import Any, NamedTuple
 import pytest
 from pydantic import SecretStr
 
-from pyraft_fast import Machine, Timers, write
+from pyraft_fast import Machine, Timers, read, write
+from pyraft_fast._redaction import SECRET_NAME, without_secret_values
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._preview import CELL_LENGTH_MAX, SINGLE_VALUES
 from pyraft_fast.testing import Cluster
@@ -60,6 +62,10 @@ class Site(Machine):
     def renew(self, token: SecretStr) -> None:
         self.tokens["ann"] = token
 
+    @read
+    def token(self, name: str) -> SecretStr:
+        return self.tokens[name]
+
 
 @pytest.fixture(scope="module")
 def site() -> Iterator[Cluster]:
@@ -107,3 +113,21 @@ def test_a_wrong_key_finds_nothing_or_gets_advice(site: Cluster) -> None:
     assert page(site, "users", key="3")["rows"] == []
     with pytest.raises(CommandError, match="are int"):
         page(site, "users", key="ann")
+
+
+def test_the_state_command_masks_a_secret_wherever_it_is(site: Cluster) -> None:
+    fields = json.loads(site.command("raft.state", "site"))["fields"]
+    assert fields["tokens"]["items"] == [["ann", "**********"]]
+    assert fields["users"]["items"][0][1]["cards"] == [{"pin": "**********"}]
+    assert "sesame" not in str(fields["timers"])
+
+
+def test_a_read_still_gives_its_secret_to_a_redis_client(site: Cluster) -> None:
+    assert site.command("site.token", "ann") == "sesame"
+
+
+def test_the_name_of_a_field_tells_whether_it_is_secret() -> None:
+    for name in ("api_key", "apiKey", "X-API-Key", "refresh_token", "secretkey", "secretArn"):
+        assert without_secret_values(f"User({name}='x')") == f"User({name}= (redacted)"
+    for name in ("secretary", "secretaries", "key", "sort_key", "token"):
+        assert not SECRET_NAME.search(name)
