@@ -1,6 +1,8 @@
 // The state of the machines, one dict at a time. It uses the helpers of status.js.
 "use strict";
 
+const SHORT_LENGTH_MAX = 12; // a longer value may be wrapped or cut
+
 function button(text, onClick, className = "") {
   const element = make("button", className, text);
   element.type = "button";
@@ -10,7 +12,8 @@ function button(text, onClick, className = "") {
 
 function valueCell(text) {
   const isAbsent = ["null", "(redacted)", "(not set)"].includes(text);
-  return make("td", isAbsent ? "soft" : "", make("div", "", text));
+  const value = make("div", text.length > SHORT_LENGTH_MAX ? "long" : "", text);
+  return make("td", isAbsent ? "soft" : "", value);
 }
 
 class StateView {
