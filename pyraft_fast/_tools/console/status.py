@@ -67,14 +67,17 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     parser.add_argument("--json", action="store_true", help="print JSON")
     add_client_flags(parser)
     args = parser.parse_args(argv)
-    status = fetch(read_cluster(args.address, args))
+    status = fetch(read_cluster(args.address, args), is_guessed=args.address is None)
     shown = [json.dumps(status, indent=2)] if args.json else lines(status)
     out.writelines(f"{line}\n" for line in shown)
     return EXIT_STATUS[status["health"]]
 
 
-def fetch(named: ParsedAddresses) -> dict[str, Any]:
-    """Ask a node, and then its leader, which alone knows the lags. Raises RaftException."""
+def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
+    """Ask a node, and then its leader, which alone knows the lags. Raises RaftException.
+
+    If the list `is_guessed`, an address at which nothing answers is not a missing node.
+    """
     member, text = ask_any(named, "INFO")
     info = _parse(text)
     if "raft_role" not in info:
@@ -116,22 +119,24 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     for one in status["members"]:
         address = one["address"]
         _correct(status, one, infos.get(address, {}), address in given, info["raft_ready"] != "1")
-    for problem in () if groups else _outsiders(named, listed, member, info):
+    expected = [] if is_guessed else named.members
+    outsiders = [] if groups else [*_outsiders(expected, listed, member, info)]
+    for problem in outsiders:
         status["problems"].append(problem)
         status["health"] = status["health"].replace("healthy", "degraded")
     return status
 
 
 def _outsiders(
-    named: ParsedAddresses, listed: dict[str, Info], member: Address, info: Info
+    expected: Sequence[Address], listed: dict[str, Info], member: Address, info: Info
 ) -> Iterator[str]:
     """Listed nodes outside the cluster of `member`, which may have lost its files and be new."""
     for other, theirs in listed.items():
         if _standing(theirs)[1] and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
             yield f"{other} belongs to another cluster, and has other data"
     is_alone = info["raft_role"] == "leader" and not any(_listed(info, "raft_peer"))
-    for other in map(str, named.members) if is_alone else ():
-        if other != str(member) and not listed.get(other):
+    for other in map(str, expected):
+        if is_alone and other != str(member) and not listed.get(other):
             yield f"{other} does not answer, and is no member: {member} is a cluster of its own"
 
 
@@ -211,7 +216,8 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
             problems.append(f"{address} {UNSAVED}")
         problems += [f"{text}: {member[key]}" for key, text in PROBLEMS.items() if member.get(key)]
         if int(member.get("raft_repairs_uncleared") or 0):
-            problems.append(f"data were repaired: {member.get('raft_last_repair', '')}")
+            repair = member.get("raft_last_repair", "")
+            problems.append(f"data were repaired: {repair}; check them, and send RAFT.REPAIR CLEAR")
     # Members count at different moments, and some may lack the machine. One per field is enough.
     timers = {
         counts["field"]: counts
