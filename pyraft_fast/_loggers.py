@@ -18,6 +18,8 @@ from functools import partial
 from threading import get_ident
 from typing import Any, Final
 
+from pyraft_fast._development import is_first_to_log, is_under_dev
+
 WAIT_SECONDS_MAX: Final = 0.5  # a handler may block for good, as on a full pipe
 POLL_SECONDS: Final = 0.001
 
@@ -29,6 +31,8 @@ def get_logger(name: str) -> logging.Logger:
     """Like `logging.getLogger`."""
     logger = logging.getLogger(name)
     vars(logger)["_log"] = partial(_log, logger)
+    if is_under_dev():
+        logger.addFilter(is_first_to_log)
     return logger
 
 

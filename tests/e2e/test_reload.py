@@ -11,6 +11,7 @@ import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +20,10 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, eventually
-from tests.e2e.command_line import Dev
+from pyraft_fast.client import Client
+from pyraft_fast.errors import CommandError
+from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, eventually, free_port
+from tests.e2e.command_line import Dev, command
 
 PROGRAM = """
 import time
@@ -405,8 +408,56 @@ def test_a_single_node_gives_its_debugger_the_terminal_and_time(tmp_path: Path) 
         assert visiting.result() == 1001
 
 
-def test_several_nodes_skip_a_breakpoint_with_advice(tmp_path: Path) -> None:
-    with Session(tmp_path, "orders.py") as dev:
+def test_the_advice_for_a_skipped_breakpoint_works_on_kept_data(tmp_path: Path) -> None:
+    def kept_files() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in tmp_path.glob("data/*/*")}
+
+    alone = ("dev", "--nodes", 1, "--port", free_port(), "--dir", tmp_path / "data")
+    with Session(tmp_path, "--dir data orders.py") as dev:
         dev.expect(READY)
         assert dev.call("visit", "debug") == 1
         dev.expect("to debug, start with `pyraft-fast dev --nodes 1`")
+        assert "stop them first" in command(*alone)[1]
+        dev.type("1")  # so that its files lack the next write
+        dev.expect("Killed")
+        with Client(f":{dev.ports[1]}") as client:
+            assert client.command("visit", "debug") == 2
+    before = kept_files()
+    with ThreadPoolExecutor() as pool, Session(tmp_path, "--nodes 1 --dir data orders.py") as dev:
+        dev.expect("are a copy of those in data")
+        visiting = pool.submit(dev.call, "visit", "debug")
+        dev.expect("(Pdb) ")
+        dev.type("c")
+        assert visiting.result() == 3
+    assert kept_files() == before
+    (tmp_path / "data/n1/group-1").mkdir()
+    assert "start with --nodes 3" in command(*alone)[1]
+
+
+def test_each_mistake_is_reported_once(tmp_path: Path) -> None:
+    clock = "page, time.time_ns())"
+    with Session(tmp_path, "--dir data orders.py") as dev:
+        dev.expect(READY)
+        dev.edit('print("hanging")', "pirnt()")
+        dev.edit("breakpoint()\n    if", "return object()\n    if")
+        dev.edit(BY_ONE, clock)
+        dev.expect(READY)
+        with Client(f":{dev.ports[0]}") as client:
+            with pytest.raises(NameError):
+                client.command("visit", "hang")
+            with pytest.raises(CommandError, match="handler 'visit' returned"):
+                client.command("visit", "debug")
+            client.command("visit", "home")
+        dev.expect("'visit' had a different result")
+        for node in (1, 2, 3):
+            eventually(partial(dev.call, "get", "home", node=node))
+        dev.edit(clock, BY_ONE)
+        dev.expect(READY)
+        # A reminder would come with the same periodic check as this snapshot.
+        snapshots = {*tmp_path.glob("data/n1/*.dat")}
+        assert dev.call("visit", "other") == 1
+        eventually(lambda: {*tmp_path.glob("data/n1/*.dat")} - snapshots)
+    text = dev.text()
+    assert re.findall(r'File "(.*)"', text) == [str(dev.program)]
+    assert text.count("data were repaired") == 1
+    assert not re.search("snapshot|has differed|replaces this|has confirmed|raft.once", text)

@@ -63,7 +63,7 @@ LAYERS: dict[str, set[str]] = {
     "_tools": set(),
     "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
     "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"}
-    | {"_snapshots", "_storage", "machines"},
+    | {"_consensus", "_snapshots", "_storage", "machines"},
     "_tools.data": SERVER
     | {"_snapshots", "machines"}
     | {"_server", "_server.sharding", "_server.zookeeper", "_tools.replay", "client", "worker"},

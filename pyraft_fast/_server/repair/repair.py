@@ -22,6 +22,7 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.full_checks import FULL_CHECK, handlers_in
 from pyraft_fast._commands.state.repairs import RECURS_MS, SCRIPTS, Declaration
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._development import is_under_dev
 from pyraft_fast._server.digests.guard import CURE
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.host import Host
@@ -75,6 +76,8 @@ class Repair:
     def second_passed(self) -> None:
         """Keep telling the operator about repairs until they are cleared."""
         self.reload.second_passed()
+        if is_under_dev():  # each reload would report a mistake that has been fixed
+            return
         if (
             self._availability.is_current
             and self._loop.time() - self._reminded_at >= REMIND_SECONDS

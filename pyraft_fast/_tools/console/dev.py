@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import argparse
 import os
+import shutil
+import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, TextIO
 
 from pyraft_fast._config.flags import FlagParser, tool_parser
+from pyraft_fast._tools.console.kept_data import copy_as_single_node, node_to_copy
 from pyraft_fast._tools.console.members import HOST, PORT_MAX, PORT_STEP, DevMember, free_port
 from pyraft_fast._tools.console.sources import SourceWatch
 from pyraft_fast._tools.console.supervisor import Supervisor
@@ -20,13 +23,15 @@ NODES_MAX: Final = 9
 EPILOG: Final = """\
   pyraft-fast dev                        three nodes on 127.0.0.1:5010, 5020 and 5030
   pyraft-fast dev orders.py              your program, which calls raft.make_default_node()
+  pyraft-fast dev -m shop                the same for a package, as with python -m
   pyraft-fast dev uvicorn shop:app --port 800{n}
                                          any command that reads its node's flags from $NODE;
                                          {n} stands for the node's number
   pyraft-fast dev -- --fsync never       more flags for plain nodes
 
 Saving a Python file that the program has imported restarts the nodes with their data. With
---nodes 1, breakpoint() opens the debugger in this terminal.
+--nodes 1, breakpoint() opens the debugger in this terminal. If several nodes have kept their data
+in --dir, that one node runs on a copy.
 
 While it runs, type k and Enter to kill the leader, and r to bring it back. A node's number kills
 or starts that node, and e deletes the data and starts over. Ctrl-C stops everything.
@@ -36,22 +41,50 @@ or starts that node, and e deletes the data and starts over. Ctrl-C stops everyt
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
-    words = args.program[1:] if args.program[:1] == ["--"] else args.program
+    words = _program_words(args)
     ports = _ports(args.nodes, args.port)
-    if words and words[0].endswith(".py") and not os.path.isfile(words[0]):
-        raise ConfigError(f"there is no file {words[0]}")
     has_program = bool(words) and not words[0].startswith("-")
     reloads_itself = "--reload" in words  # as uvicorn and gunicorn can
     reloads = has_program and not (args.no_reload or reloads_itself)
     with tempfile.TemporaryDirectory(prefix="pyraft-fast-") as scratch:
-        folder = args.dir or scratch
         report = Path(scratch, "sources")
-        numbers = range(1, args.nodes + 1)
-        members = [DevMember(number, ports, folder, words, report) for number in numbers]
+        if args.dir and (kept := node_to_copy(Path(args.dir), args.nodes)):
+            member = DevMember(1, ports, scratch, words, report, kept.identity.nid)
+            copy_as_single_node(kept, Path(member.folder), member.address)
+            members = [member]
+            data = f"are a copy of those in {args.dir}, and changes are deleted at the end"
+        else:
+            folder = args.dir or scratch
+            numbers = range(1, args.nodes + 1)
+            members = [DevMember(n, ports, folder, words, report, str(n)) for n in numbers]
+            data = (
+                f"are kept in {folder}" if args.dir else "are deleted at the end; --dir keeps them"
+            )
         sources = SourceWatch(report) if reloads else None
-        data = f"are kept in {folder}" if args.dir else "are deleted at the end; --dir keeps them"
         Supervisor(members, Terminal(members, out), sources, f"The data {data}.").run()
     return 0
+
+
+def _program_words(args: argparse.Namespace) -> list[str]:
+    """The program with its arguments, or the flags for plain nodes. Raises ConfigError."""
+    if args.module is not None:
+        if not args.module:
+            raise ConfigError("-m needs the name of a package or module")
+        words = [sys.executable, "-m", *args.module, *args.program]
+        if "--" in words:  # the program would take all flags behind it for plain arguments
+            words.remove("--")
+        return words
+    words = list(args.program)
+    if words[:1] == ["--"]:
+        del words[0]
+    first = words[0] if words else ""
+    if first.endswith(".py") and not os.path.isfile(first):
+        raise ConfigError(f"there is no file {first}")
+    if os.path.isdir(first) and not shutil.which(first):
+        raise ConfigError(
+            f"to run a package, use `pyraft-fast dev -m {Path(first).resolve().name}`"
+        )
+    return words
 
 
 def _parser() -> FlagParser:
@@ -59,7 +92,7 @@ def _parser() -> FlagParser:
         "dev",
         "Run a cluster on this host, in one terminal, for trying things out.",
         EPILOG,
-        usage="%(prog)s [FLAG ...] [PROGRAM [ARGUMENT ...]]",
+        usage="%(prog)s [FLAG ...] [PROGRAM | -m MODULE] [ARGUMENT ...]",
     )
     parser.add_argument("--nodes", type=int, default=3, metavar="N", help="how many (default: 3)")
     parser.add_argument(
@@ -72,6 +105,9 @@ def _parser() -> FlagParser:
         "--dir", metavar="FOLDER", help="keep the data here (default: a temporary folder)"
     )
     parser.add_argument("--no-reload", action="store_true", help="ignore edits to the program")
+    parser.add_argument(
+        "-m", dest="module", nargs=argparse.REMAINDER, help="run a package or module by its name"
+    )
     parser.add_argument(
         "program", nargs=argparse.REMAINDER, metavar="PROGRAM", help="what each node runs"
     )

@@ -17,7 +17,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from pyraft_fast._development import SOURCES_VARIABLE, STOPPING_SUFFIX
+from pyraft_fast._development import (
+    FLAGS_VARIABLE,
+    FOLDER_VARIABLE,
+    SOURCES_VARIABLE,
+    STOPPING_SUFFIX,
+    WARNINGS_SUFFIX,
+)
 from pyraft_fast._limits import KIB
 from pyraft_fast._platform import has_exited, signal_when_orphaned
 from pyraft_fast._storage.lock import is_in_use
@@ -63,22 +69,31 @@ class DevMember:
     """Node `number` of a cluster whose nodes serve on `ports`. `SourceWatch` reads `report`."""
 
     def __init__(
-        self, number: int, ports: Sequence[int], folder: str, words: list[str], report: Path
+        self,
+        number: int,
+        ports: Sequence[int],
+        folder: str,
+        words: list[str],
+        report: Path,
+        nid: str,
     ) -> None:
+        self._nid = nid
         self.number = number
         port = ports[number - 1]
         self.address = f"{HOST}:{port}"
         self._http_port = free_port(port + HTTP_OFFSET) or free_port(0)
         self.page = f"http://{HOST}:{self._http_port}/"
-        flags = ["-i", str(number), "-a", self.address, "--http", f"{HOST}:{self._http_port}"]
-        self._folder = os.path.join(folder, f"n{number}")
-        flags += ["--dir", self._folder]
+        flags = ["-i", nid, "-a", self.address, "--http", f"{HOST}:{self._http_port}"]
+        self.folder = os.path.abspath(os.path.join(folder, f"n{number}"))
+        flags += ["--dir", self.folder]
         if others := [f"{n}/{HOST}:{at}" for n, at in enumerate(ports, 1) if n != number]:
             flags += ["-e", ",".join(others)]
         self._words = words
         self._flags = flags
         self._environment = {**os.environ, "PYTHONUNBUFFERED": "1"}
         self._environment[SOURCES_VARIABLE] = str(report)
+        self._environment[FOLDER_VARIABLE] = self.folder
+        self._logged_warnings = Path(f"{report}{WARNINGS_SUFFIX}")
         self._stopping_mark = Path(f"{report}{STOPPING_SUFFIX}")
         self._may_debug = len(ports) == 1
         if not self._may_debug:
@@ -92,11 +107,12 @@ class DevMember:
         flags = [*self._flags, *extra_flags]
         command = command_of(self._words, flags, self.number)
         self._stopping_mark.unlink(missing_ok=True)
+        shutil.rmtree(self._logged_warnings, ignore_errors=True)
         reading, writing = os.pipe()
         try:
             self.process = subprocess.Popen(
                 command,
-                env={**self._environment, "NODE": shlex.join(flags)},
+                env={**self._environment, FLAGS_VARIABLE: shlex.join(flags)},
                 bufsize=0,
                 stdin=subprocess.PIPE if self._may_debug else subprocess.DEVNULL,
                 stdout=writing,
@@ -122,12 +138,12 @@ class DevMember:
         """Whether the node is done with its files. A dedicated one outlives its web server."""
         if self.process is None:
             return True
-        return self.has_ended and (self.output < 0 or not is_in_use(self._folder, str(self.number)))
+        return self.has_ended and (self.output < 0 or not is_in_use(self.folder, self._nid))
 
     def saving_bytes(self) -> int:
         """The size of the snapshots that are being written."""
         try:
-            return sum(path.stat().st_size for path in Path(self._folder).rglob(f"*{TEMPORARY}"))
+            return sum(path.stat().st_size for path in Path(self.folder).rglob(f"*{TEMPORARY}"))
         except OSError:  # one has just got its final name
             return 0
 
@@ -151,7 +167,7 @@ class DevMember:
 
     def erase(self) -> None:
         """Delete the files of a node that has stopped."""
-        shutil.rmtree(self._folder, ignore_errors=True)
+        shutil.rmtree(self.folder, ignore_errors=True)
 
     def send(self, line: str) -> None:
         """Answer the node's debugger."""

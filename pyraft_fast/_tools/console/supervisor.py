@@ -24,7 +24,7 @@ SLOW_START_SECONDS: Final = 20.0  # before we suggest what may be wrong
 STOP_SECONDS_MAX: Final = 8.0  # in which no snapshot grows
 REFUSAL_SECONDS: Final = 1.5  # for the leader to retry a migration that failed before the save
 KEYS: Final = (
-    "Type a key and Enter: k kills the leader, r brings it back, 1 to {} toggle a node, "
+    "Type a key and Enter: k kills the leader, r brings it back, a node's number toggles it, "
     "e starts over with empty data."
 )
 START_OVER: Final = "To delete the data and start over, type e and Enter."
@@ -189,7 +189,7 @@ class Supervisor:
         ports = [member.address.rpartition(":")[2] for member in self._members]
         command = f"pyraft-fast status {','.join(ports)}".removesuffix(f" {DEV_PORTS}")
         self._say(f"Try `redis-cli -p {ports[0]}` or `{command}` in another terminal.")
-        self._say(KEYS.format(len(self._members)))
+        self._say(KEYS)
         if self._sources is not None:
             self._say("Saving a file of the program reloads it.")
         self._say(f"Ctrl-C stops everything. {self._about_data}\n")
@@ -206,7 +206,7 @@ class Supervisor:
                 self._say(f"Node {member.number} {_how(status)}. Type r to start it again.")
 
     def _fail_start(self, member: DevMember, status: int) -> None:
-        hint = "see its lines above" if status else "does the program call node.run()?"
+        hint = "see the lines above" if status else "does the program call node.run()?"
         reason = f"node {member.number} {_how(status)} while starting; {hint}"
         if not (self._has_been_ready or self._has_reloaded or self._has_advice):
             raise StartError(reason)
@@ -249,7 +249,7 @@ class Supervisor:
         elif key == "q":
             self._ask_to_stop()
         else:
-            self._say(KEYS.format(len(self._members)))
+            self._say(KEYS)
 
     def _start_over(self) -> None:
         for member in self._members:

@@ -11,6 +11,7 @@ from typing import Final, TextIO
 
 from pyraft_fast._ipc.spawn import is_open
 from pyraft_fast._tools.console.members import DevMember
+from pyraft_fast._tools.console.tracebacks import TracebackTrimmer
 
 POLL_SECONDS: Final = 0.1
 STEP_SECONDS: Final = 0.5  # for a debugger to prompt again, before it counts as gone
@@ -19,6 +20,13 @@ COLORS: Final = (36, 33, 35, 32, 34)
 LOG_PREFIX: Final = re.compile(r"\[([A-Z]+)\]\[.*?\d{4}-\d\d-\d\d (\d\d:\d\d:\d\d\.\d{3})\d*\] ")
 # A node's own line, in our format or the program's.
 ROUTINE: Final = re.compile(r"\bINFO\b.*\[\d+-\d+\([lfc]\)[:\]]")
+# These would scroll advice away. Snapshots follow most writes here, and a repair has its own error.
+NEVER_SHOWN: Final = re.compile(
+    r"snapshot of index \d+ (taken|received|to \S+: done|\(\d+ bytes\) (to|from))"
+    r"|has differed from this node since entry"
+    r"|replaces this node's data, .*; getting the data"
+    r"|a majority has confirmed this node's data"
+)
 
 
 class Terminal:
@@ -26,6 +34,7 @@ class Terminal:
 
     def __init__(self, members: list[DevMember], out: TextIO) -> None:
         self._members = members
+        self._trimmers = {member: TracebackTrimmer() for member in members}
         self._out = out
         self._has_colors = out.isatty() and not os.environ.get("NO_COLOR")
         self._keyboard = [0] if is_open(0) else []  # standard input, until it ends
@@ -105,7 +114,11 @@ class Terminal:
         self._write(self._styled(text, 1) + "\n")
 
     def _show_output(self, member: DevMember) -> list[str]:
-        lines, prompt = member.read(self.is_debugging)
+        written, prompt = member.read(self.is_debugging)
+        lines = []
+        for line in written:
+            if not NEVER_SHOWN.search(line):
+                lines += self._trimmers[member].feed(line)
         if self._is_quiet:
             lines = [line for line in lines if self._is_news(member, line)]
         mark = self._styled(f"node {member.number} |", COLORS[member.number % len(COLORS)])
