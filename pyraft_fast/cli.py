@@ -30,7 +30,7 @@ DESCRIPTION = """\
 A replicated, linearizable state machine that speaks the Redis protocol.
 
 try it out:
-  dev [program.py]    run a cluster of three in this terminal
+  dev [program.py]    run a cluster of three in this terminal; -m runs a package
   status [ADDRESS]    show the members, the leader, groups and machines
   state MACHINE       show the state of a typed machine
   bench               measure nodes beside redis-server on this host
@@ -90,16 +90,15 @@ def _flag_file(argv: Sequence[str]) -> Iterator[str]:
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
     gc.set_threshold(*GC_THRESHOLDS)  # before the imports, which create little garbage
-    from pyraft_fast._config.flags import REDIS_FLAGS, FlagParser, join_lists
+    from pyraft_fast._config.flags import NodeParser, join_lists
     from pyraft_fast.raft import node_of, parse_default_args
 
-    parser = FlagParser(
+    parser = NodeParser(
         prog="pyraft-fast",
         usage=USAGE,
         description=DESCRIPTION,
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
-        advice=REDIS_FLAGS,
     )
     parser.add_argument(
         "--check",

@@ -26,7 +26,7 @@ from types import ModuleType
 from typing import Any
 
 from pyraft_fast import common
-from pyraft_fast._commands.admin.log_level import LEVELS as LOG_LEVELS
+from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.handlers.databases import callers_database, database_0
 from pyraft_fast._commands.handlers.signatures import Handlers, Key, read_handler, write_handler
 from pyraft_fast._commands.noop import idle
@@ -34,10 +34,11 @@ from pyraft_fast._commands.versions import version
 from pyraft_fast._config.address import GuessedAddress, is_loopback, parse_address, parse_ensemble
 from pyraft_fast._config.files import directives
 from pyraft_fast._config.files.identity import choose_nid
-from pyraft_fast._config.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser
+from pyraft_fast._config.flags import LOCAL_ADDRESS, NodeParser
 from pyraft_fast._config.passwords import trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._deferred import DeferredNode
+from pyraft_fast._development import with_dev_flags
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._node.never_started import expect_start
 from pyraft_fast._server.process.log_output import file_handler, handler_for
@@ -179,7 +180,7 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
         "-loglevel",
         action=_Store,
         type=str.lower,
-        choices=list(LOG_LEVELS),
+        choices=list(log_level.LEVELS),
         default="info",
         metavar="LEVEL",
         help="debug, info, warning, error, fatal, or one of Redis' levels (default: info)",
@@ -239,7 +240,7 @@ def parse_default_args(
     the program once for each group, and exits when they have ended.
     """
     add_default_flags(parser)
-    args = parser.parse_args(argv)
+    args = parser.parse_args(with_dev_flags(argv))
     try:
         checked, warnings = _complete(args)
     except ConfigError as error:
@@ -257,7 +258,8 @@ def parse_default_args(
     if args.logfile and os.path.dirname(os.path.abspath(args.logfile)) == checked.folder:
         with contextlib.suppress(OSError):
             os.makedirs(checked.folder)
-    configure_logging(args.loglevel, args.logfile, group)
+    level = args.loglevel if "loglevel" in args.raft_given else None
+    configure_logging(level, args.logfile, group)
     for warning in () if is_launched() else warnings:  # the launcher has logged them
         get_logger(__name__).warning("%s: %s", args.raft_config, warning)
     is_guessed = isinstance(args.addr, GuessedAddress) and not checked.bind
@@ -297,6 +299,8 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
     if args.raft_config is not None:
         file = directives.read_configuration(args.raft_config, args.raft_given)
         _put(args, file.values)
+        if "loglevel" in file.values:
+            args.raft_given = {**args.raft_given, "loglevel": args.loglevel}
     if args.addr is None and not args.ensemble:  # a member of a cluster must say where it is
         args.addr = LOCAL_ADDRESS
     if args.addr is None:
@@ -377,12 +381,14 @@ def _has_no_taker(record: logging.LogRecord) -> bool:
     return True
 
 
-def configure_logging(level: str, file_name: str | None, group: int | None = None) -> None:
+def configure_logging(level: str | None, file_name: str | None, group: int | None = None) -> None:
     """Log to standard error unless the program has handlers, and to a rotating file if named."""
     logger = get_logger("pyraft_fast")
     ours = [*filter(_is_ours, logger.handlers)]
-    if level != "info" or ours or not logger.level:  # the default gives way to the program's level
-        logger.setLevel(LOG_LEVELS[level])
+    if level is None:
+        log_level.set_default()
+    else:
+        logger.setLevel(log_level.LEVELS[level])
     form = LineFormatter(group)
     for old in ours:
         logger.removeHandler(old)
@@ -446,11 +452,10 @@ def make_default_node(
     with `@write_handler` or `@read_handler`.
     """
     if parser is None:
-        parser = FlagParser(
+        parser = NodeParser(
             prog=variable,
             usage="%(prog)s [-a IP:PORT] [-i ID] [-e LIST] [--dir FOLDER] [FLAG ...]",
             description="A node of a replicated Redis-like store.",
-            advice=REDIS_FLAGS,
         )
     if variable is None:
         args = parse_default_args(parser, argv)

@@ -14,6 +14,21 @@ from pyraft_fast._config.settings import SETTINGS
 LOCAL_ADDRESS: Final = "127.0.0.1:5010"  # for commands that are given none
 FLAG: Final = re.compile(r"--[a-zA-Z-]{1,40}|-[a-zA-Z]|-log[a-z]*")
 LISTS: Final = ("-e", "--bind", "--group-seeds")
+USUAL_FLAGS: Final = {
+    "-a IP:PORT": "address for clients; other nodes use its port + 1",
+    "-i ID": "the node's id",
+    "-e LIST": "other members, separated by commas: [ID/]HOST:PORT",
+    "--dir FOLDER": "folder for the data (default: .)",
+    "--bind HOSTS": "addresses to listen on, if not that of -a",
+    "--config FILE": "read settings from a file like redis.conf",
+    "--http HOST:PORT": "serve a status page, metrics and probes",
+    "--maxmemory BYTES": "memory that this node may use, such as 2gb",
+    "--requirepass-file FILE": "password that clients must give",
+    "--cluster-secret-file FILE": "secret that other nodes must know",
+    "-loglevel LEVEL": "debug, info, warning or error",
+    "--version": "print the version",
+    "--help-all": "show all flags, such as those for TLS and groups",
+}
 _PORT: Final = "give the address with -a, as in -a 127.0.0.1:6379"
 _JOIN: Final = "nodes elect their leader; join a cluster with -e HOST:PORT"
 _LOG: Final = "every write is saved in the folder of --dir, so leave it out"
@@ -57,6 +72,8 @@ def join_lists(argv: Iterable[str]) -> list[str]:
 class FlagParser(argparse.ArgumentParser):
     """Reports errors without the usage. `advice` tells what to do instead of an unknown flag."""
 
+    help_flag = "--help"
+
     def __init__(self, *args: Any, advice: Mapping[str, str] | None = None, **named: Any) -> None:
         super().__init__(*args, **named)
         self._advice = advice or {}
@@ -83,7 +100,28 @@ class FlagParser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print the message, and exit with status 2."""
-        self.exit(2, f"{self.prog}: {message}" + ("\n" if "?" in message else " (see --help)\n"))
+        hint = "" if "?" in message else f" (see {self.help_flag})"
+        self.exit(2, f"{self.prog}: {message}{hint}\n")
+
+
+class NodeParser(FlagParser):
+    """The parser of a node's flags. `--help` shows the usual ones, and `--help-all` all of them."""
+
+    help_flag = "--help-all"
+
+    def __init__(self, **named: Any) -> None:
+        super().__init__(add_help=False, advice=REDIS_FLAGS, **named)
+        self.add_argument("-h", "--help", action=_ShortHelp, nargs=0, help="show the usual flags")
+        self.add_argument("--help-all", action="help", help="show all flags")
+
+
+class _ShortHelp(argparse.Action):
+    def __call__(self, parser: Any, args: Any, value: Any, flag: Any = None) -> None:
+        width = max(map(len, USUAL_FLAGS))
+        lines = [parser.format_usage(), parser.description.rstrip(), "", "a node's usual flags:"]
+        lines += [f"  {name:{width}}  {text}" for name, text in USUAL_FLAGS.items()]
+        sys.stdout.writelines(f"{line}\n" for line in lines)
+        parser.exit()
 
 
 def tool_parser(name: str, description: str, epilog: str, usage: str | None = None) -> FlagParser:

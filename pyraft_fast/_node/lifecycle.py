@@ -13,10 +13,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from pyraft_fast._calling.program import ProgramSender
+from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.state.view import DataView
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._development import is_under_dev, report_sources
+from pyraft_fast._development import check_dev_folder, is_under_dev, report_sources
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._node.never_started import cancel_reminder
@@ -24,7 +25,7 @@ from pyraft_fast._server.cluster.roles import LETTERS
 from pyraft_fast._server.process import forks, importing, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
 from pyraft_fast._server.process.engine import Engine
-from pyraft_fast._server.process.exits import Exit, has_log_handler, print_error
+from pyraft_fast._server.process.exits import Exit, has_log_handler, omit_traceback, print_error
 from pyraft_fast._server.process.first_data import keep_first_data
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
 from pyraft_fast._server.tasks.services import Services
@@ -181,8 +182,11 @@ class Lifecycle(DataView):
         if self.engine.running or self.engine.remote is not None:
             return
         check_host()
+        log_level.yield_to_program()
         if is_under_dev():
             report_sources()
+            if self.engine.uses_folder:
+                check_dev_folder(self.settings.folder)
         if unused := [name for name in PYRAFT_INTERNALS if callable(getattr(self, name, None))]:
             self.log_warn(
                 f"nothing calls {', '.join(unused)} of pyraft here, since Raft runs in another "
@@ -415,6 +419,7 @@ class Lifecycle(DataView):
                 if not asked.is_set():
                     if threading.current_thread() is not threading.main_thread():
                         self._exit.fail(1, str(error))  # a thread's exception sets no exit status
+                    omit_traceback(error)
                     raise
             if asked.is_set():  # the signal came too early for start() to see it
                 self.shutdown()

@@ -14,6 +14,7 @@ import pytest
 import redis
 
 from pyraft_fast._tools.console.members import free_port
+from pyraft_fast._tools.console.tracebacks import TracebackTrimmer
 from pyraft_fast.client import Client
 from pyraft_fast.errors import RaftException
 from tests.e2e.browser import Browser
@@ -69,6 +70,41 @@ def test_a_program_that_fails_at_its_start_ends_everything(tmp_path: Path) -> No
         assert dev.process.wait(WAIT_SECONDS) == 1
         assert f"node 1 | 1 got -i 1 -a {LOOPBACK}:{dev.ports[0]} " in dev.text()
         assert "node 1 ended with status 1 while starting" in dev.text()
+
+
+@pytest.mark.parametrize(
+    "words", [("-m", "shop", "--"), (sys.executable, "-m", "shop")], ids=["flag", "command"]
+)
+def test_a_package_runs_in_the_folder_of_dev(tmp_path: Path, words: tuple[str, ...]) -> None:
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop/model.py").write_text(PROGRAM)
+    (tmp_path / "shop/__main__.py").write_text("from . import model")
+    with Dev(tmp_path, "--nodes", "1", "--dir", "data", *words, "--maxclients", "77") as dev:
+        dev.pages()
+        with redis.Redis(LOOPBACK, dev.ports[0]) as client:
+            assert client.config_get("maxclients") == {"maxclients": "77"}
+    assert {path.parent for path in tmp_path.rglob("raft_*")} == {tmp_path / "data/n1"}
+
+
+def test_a_node_with_a_folder_of_its_own_is_refused(tmp_path: Path) -> None:
+    program = "from pyraft_fast import Node; Node('1', '127.0.0.1:0', folder='real').run()"
+    with Dev(tmp_path, "--nodes", "1", "orders.py", program=program) as dev:
+        assert dev.process.wait(WAIT_SECONDS) == 1
+        assert "opens no data outside its own folder" in dev.text()
+    assert not (tmp_path / "real").exists()
+
+
+def test_a_traceback_is_trimmed_only_if_it_has_a_frame_of_the_program() -> None:
+    heading = "Traceback (most recent call last):"
+    library = [f'  File "{re.__file__}", line 1, in compile', "    source"]
+    own = ['  File "/shop/model.py", line 2, in add', "    source"]
+    trimmer = TracebackTrimmer()
+
+    def shown(*lines: str) -> list[str]:
+        return [out for line in lines for out in trimmer.feed(line)]
+
+    assert shown(heading, *library, "Error") == [heading, *library, "Error"]
+    assert shown(heading, *library, *own, *library, "Error") == [heading, *own, *library, "Error"]
 
 
 @pytest.mark.smoke
@@ -190,3 +226,19 @@ def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> 
         dev.type(str(old % 3 + 1))
         shows("#lost", "This node cannot be reached")
         assert browser.errors == []
+
+
+@pytest.mark.long
+def test_the_columns_of_a_wide_record_fit_a_laptop(tmp_path: Path) -> None:
+    fields = "".join(f"    text_{number}: str = 'x' * 80\n" for number in range(9))
+    program = PROGRAM.replace("    is_paid", f"{fields}    is_paid")
+    with (
+        Dev(tmp_path, "--nodes", "1", "orders.py", program=program) as dev,
+        Browser(tmp_path / "profile") as browser,
+    ):
+        browser.open(dev.pages()[0])
+        with Client(f":{dev.ports[0]}") as client:
+            client.command("orders.add", "pen")
+        eventually(lambda: "is_paid" in browser.text("#rows"))
+        browser.screenshot(tmp_path / "laptop.png", width=1280)
+        assert browser.evaluate("byId('rows').scrollWidth - byId('rows').clientWidth") == 0

@@ -86,6 +86,16 @@ def test_a_node_that_cannot_start_in_a_thread(tmp_path: Path) -> None:
     assert f"port {port}" in said.splitlines()[-1]
 
 
+def test_a_refused_start_prints_its_message_alone(tmp_path: Path) -> None:
+    way = (
+        "node.start(); node.shutdown(); node.join()\n"
+        "RaftNode('2', '127.0.0.1:0', {'1': node.addr}, folder='data').run()"
+    )
+    status, _, said = end_of(tmp_path, f"del node.worker.handler['on_ready']; {way}")
+    (line,) = said.splitlines()
+    assert status == 1 and line.startswith("pyraft-fast: ") and "swapped" in line
+
+
 def test_exceptions_of_callbacks_are_shown_without_logging(tmp_path: Path) -> None:
     way = (
         "node.worker.handler['on_ready'] = lambda node: node.nonsense\n"

@@ -181,7 +181,7 @@ def test_unusable_flags_end_with_status_2_and_say_why(flags: list[str], tmp_path
     assert result.returncode == 2, result
     assert "Traceback" not in result.stderr
     (line,) = result.stderr.splitlines()
-    assert line.startswith("pyraft-fast: ") and line.endswith("(see --help)")
+    assert line.startswith("pyraft-fast: ") and line.endswith("(see --help-all)")
 
 
 def test_version_is_one_everywhere(node: Node, tmp_path: Path) -> None:

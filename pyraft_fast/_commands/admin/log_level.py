@@ -19,6 +19,24 @@ LEVELS: Final = {
 logger = get_logger("pyraft_fast")
 
 
+class DefaultLevel(int):
+    """A level that nobody has asked for. Its class tells it from a program's own INFO."""
+
+
+def set_default() -> None:
+    """Log from INFO on, unless the program has a level of its own."""
+    if not logger.level:
+        logger.setLevel(DefaultLevel(logging.INFO))
+    yield_to_program()
+
+
+def yield_to_program() -> None:
+    """Replace the default with the root logger's level, if the program has set that logger up."""
+    is_set_up = any(type(handler) is not logging.NullHandler for handler in logging.root.handlers)
+    if isinstance(logger.level, DefaultLevel) and is_set_up and logger.propagate:
+        logger.setLevel(logging.NOTSET)
+
+
 def show() -> str:
     """Return the name of the current level."""
     current = logger.getEffectiveLevel()

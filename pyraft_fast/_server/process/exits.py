@@ -9,10 +9,12 @@ from __future__ import annotations
 import contextlib
 import logging
 import sys
+from types import TracebackType
 from typing import Final
 
 from pyraft_fast._native._system import exit_with
 from pyraft_fast._server.process.log_output import handler_for
+from pyraft_fast.errors import RaftException
 
 
 class Exit:
@@ -55,6 +57,26 @@ def has_log_handler(logger: logging.Logger, level: int) -> bool:
             return True
         at = at.parent if at.propagate else None
     return False
+
+
+def omit_traceback(refusal: Exception) -> None:
+    """If this error ends the program, print only its message, as `pyraft-fast` does.
+
+    It is about ports or files, so the lines of code that led to it would only hide the advice.
+    """
+
+    def report(
+        kind: type[BaseException], error: BaseException, frames: TracebackType | None
+    ) -> None:
+        if error is refusal:
+            print_error(f"pyraft-fast: {error}")
+        else:
+            sys.__excepthook__(kind, error, frames)
+
+    cause = refusal.__cause__
+    is_from_program = cause is not None and not isinstance(cause, OSError | RaftException)
+    if sys.excepthook is sys.__excepthook__ and not is_from_program:
+        sys.excepthook = report
 
 
 def print_error(line: str) -> None:

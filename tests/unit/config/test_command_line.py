@@ -13,6 +13,7 @@ import pytest
 
 from pyraft_fast import cli, raft
 from pyraft_fast._config.address import parse_address, read_address
+from pyraft_fast._config.flags import USUAL_FLAGS
 from pyraft_fast._refusals import NodePortInUse
 from pyraft_fast._tools.console import status
 from pyraft_fast._tools.data import query
@@ -51,6 +52,8 @@ def said(words: str, capsys: pytest.CaptureFixture[str]) -> tuple[object, str]:
         ("status host:1 sesame", "unexpected argument"),
         ("status host:1 -sesame", "unexpected argument"),
         ("dev --nodes 0", "--nodes must be 1 to 9"),
+        ("dev -m", "-m needs the name"),
+        ("dev .", "pyraft-fast dev -m "),
     ],
 )
 def test_a_mistake_gets_one_line_with_advice(
@@ -62,9 +65,32 @@ def test_a_mistake_gets_one_line_with_advice(
 
 
 def test_help_lists_every_command_before_the_flags(capsys: pytest.CaptureFixture[str]) -> None:
-    commands, flags = said("--help", capsys)[1].split("--help  ")
+    commands, flags = said("--help-all", capsys)[1].split("--help  ")
     assert all(f"\n  {name} " in commands for name in cli.COMMANDS)
     assert flags.index("security:") < flags.index("  --tls-port") < flags.index("several groups:")
+
+
+def test_the_short_help_has_all_commands_and_real_flags(capsys: pytest.CaptureFixture[str]) -> None:
+    code, short = said("--help", capsys)
+    assert code == 0 and len(short.splitlines()) <= 50
+    assert all(f"\n  {name} " in short for name in [*cli.COMMANDS, "--help-all"])
+    whole = said("--help-all", capsys)[1]
+    assert all(f"\n  {flag}" in whole for flag in USUAL_FLAGS)
+
+
+def test_status_misses_only_nodes_that_the_user_has_named(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        if member.port != 5010:
+            raise NoAnswer("connection refused")
+        fields = ("ready", "node_id", "voters", "leader_id", "cluster_id", "term")
+        return "raft_role:leader\nraft_leader_addr:\n" + "".join(f"raft_{f}:1\n" for f in fields)
+
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(query, "ask", ask)
+    assert said("status", capsys)[0] == 0
+    assert said(f"status {query.DEV_PORTS}", capsys)[0] == 3
 
 
 def test_a_bare_command_takes_port_5010_and_tells_of_the_next_port(
