@@ -6,6 +6,7 @@ import argparse
 import difflib
 import re
 import sys
+import textwrap
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NoReturn
 
@@ -19,16 +20,15 @@ USUAL_FLAGS: Final = {
     "-i ID": "the node's id",
     "-e LIST": "other members, separated by commas: [ID/]HOST:PORT",
     "--dir FOLDER": "folder for the data (default: .)",
-    "--bind HOSTS": "addresses to listen on, if not that of -a",
     "--config FILE": "read settings from a file like redis.conf",
     "--http HOST:PORT": "serve a status page, metrics and probes",
     "--maxmemory BYTES": "memory that this node may use, such as 2gb",
     "--requirepass-file FILE": "password that clients must give",
     "--cluster-secret-file FILE": "secret that other nodes must know",
     "-loglevel LEVEL": "debug, info, warning or error",
-    "--version": "print the version",
-    "--help-all": "show all flags, such as those for TLS and groups",
+    "--help-all": "explain all flags, these too:",
 }
+HELP_COLUMNS: Final = 100
 _PORT: Final = "give the address with -a, as in -a 127.0.0.1:6379"
 _JOIN: Final = "nodes elect their leader; join a cluster with -e HOST:PORT"
 _LOG: Final = "every write is saved in the folder of --dir, so leave it out"
@@ -105,7 +105,7 @@ class FlagParser(argparse.ArgumentParser):
 
 
 class NodeParser(FlagParser):
-    """The parser of a node's flags. `--help` shows the usual ones, and `--help-all` all of them."""
+    """The parser of a node's flags. `--help` explains the usual ones, and `--help-all` all."""
 
     help_flag = "--help-all"
 
@@ -120,6 +120,16 @@ class _ShortHelp(argparse.Action):
         width = max(map(len, USUAL_FLAGS))
         lines = [parser.format_usage(), parser.description.rstrip(), "", "a node's usual flags:"]
         lines += [f"  {name:{width}}  {text}" for name, text in USUAL_FLAGS.items()]
+        usual = {name.split()[0] for name in USUAL_FLAGS}
+        others = [
+            name
+            for action in parser._actions
+            if action.help != argparse.SUPPRESS
+            for name in action.option_strings
+            if name not in usual
+        ]
+        wrapped = textwrap.wrap(" ".join(others), HELP_COLUMNS - 4, break_on_hyphens=False)
+        lines += [f"    {line}" for line in wrapped]
         sys.stdout.writelines(f"{line}\n" for line in lines)
         parser.exit()
 

@@ -76,6 +76,7 @@ def test_the_short_help_has_all_commands_and_real_flags(capsys: pytest.CaptureFi
     assert all(f"\n  {name} " in short for name in [*cli.COMMANDS, "--help-all"])
     whole = said("--help-all", capsys)[1]
     assert all(f"\n  {flag}" in whole for flag in USUAL_FLAGS)
+    assert "--tls-port" in short.split()
 
 
 def test_status_misses_only_nodes_that_the_user_has_named(
