@@ -322,7 +322,7 @@ class ClusterState:
         for number, group in list(self._groups.items()):
             if number in self.map.members and group.clock.is_known:
                 for session in sessions:
-                    session.until_ms = group.clock.time_ms(session.until + CLOCK_MARGIN_SECONDS)
+                    session.latest_ms = group.clock.time_ms(session.latest + CLOCK_MARGIN_SECONDS)
                 found += [(group, encode_command(words)) for words in farewells(sessions)]
         return found
 
