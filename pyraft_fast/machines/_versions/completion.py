@@ -33,6 +33,11 @@ def hashed(stored: Any) -> list[bytes]:
     return [blake2b(packb(stored), digest_size=HASH_BYTES).digest()]
 
 
+def is_unchanged(stored: Any, old: Any) -> bool:
+    """Whether a stored value is still the old value of a page, which may be `hashed`."""
+    return bool(old == (hashed(stored) if type(old) is list else stored))
+
+
 def fills(release: Release, field: str, is_urgent: bool = False) -> Iterator[Page]:
     """The `pages` for all values of a machine's field."""
     view = release.part_of(field)

@@ -16,7 +16,7 @@ from pyraft_fast._commands.upgrades import MIGRATE, MigrationHost
 from pyraft_fast.future import Future
 from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._versions.catalog import stored_version
-from pyraft_fast.machines._versions.completion import pages
+from pyraft_fast.machines._versions.completion import is_unchanged, pages
 
 DEFAULTS_STEP: Final = "defaults"  # in place of a serial, its entry has the machine's version
 POLL_SECONDS: Final = 0.002
@@ -104,4 +104,4 @@ class DefaultWriter:
 def _is_awaited(view: StoreView, items: list[Any]) -> bool:
     """Whether an item of a page still has its old value."""
     pairs = zip(items[::3], items[1::3], strict=True)
-    return any(view.data.get(name) == old for name, old in pairs)
+    return any(is_unchanged(view.data.get(name), old) for name, old in pairs)
