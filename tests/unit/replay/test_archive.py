@@ -121,6 +121,7 @@ def test_a_time_that_the_clocks_showed_twice_is_not_guessed(tmp_path: Path) -> N
     with pytest.raises(StorageError, match="--before-index 15 or --before-index 115"):
         moment(tmp_path, second=15)
     assert moment(tmp_path, second=25) == (20, 124)
+    assert moment(tmp_path, second=99) == (20, 130)
 
 
 @pytest.mark.parametrize(
@@ -216,6 +217,10 @@ def test_only_committed_entries_of_a_node_count(tmp_path: Path) -> None:
     wal.sync()
     wal.close()
     assert moment(tmp_path) == (0, 8)
+    past = open_history(str(tmp_path), None)
+    find_moment(past, NEVER, NEVER)
+    (warning,) = past.warnings
+    assert "left out from entry 9 on" in warning and "pyraft-fast recover" in warning
     with pytest.raises(StorageError, match="the committed log ends at entry 8"):
         moment(tmp_path, 10)
     assert "set k 8\n" in command("log", tmp_path)[1]

@@ -1,0 +1,45 @@
+"""A restore never runs the log through other code without saying so."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from pyraft_fast._tools.data import rewind
+from pyraft_fast._tools.replay.history import BEGINNING
+from pyraft_fast.errors import StorageError
+
+MOMENT = rewind.Moment(BEGINNING, 9, 0, 0)
+CLEAN = {"missing": [], "surely_edited": [], "changed": [], "repairs": [], "index": MOMENT.last}
+
+
+@pytest.fixture
+def restore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
+    """Restores through a program whose replay ends with the given findings."""
+
+    def run(accepts_changes: bool, **findings: Any) -> None:
+        player = mock.MagicMock()
+        player.__enter__().value.side_effect = [CLEAN | findings, None]
+        monkeypatch.setattr(rewind, "ReplayProgram", lambda *_: player)
+        rewind.write_moment(mock.Mock(), MOMENT, "shop.py", accepts_changes, str(tmp_path / "new"))
+
+    return run
+
+
+def test_an_edited_handler_needs_consent(restore: Callable[..., None]) -> None:
+    with pytest.raises(StorageError, match=r"other code for 'sell'.*--accept-changes"):
+        restore(accepts_changes=False, surely_edited=["sell"])
+    restore(accepts_changes=True, surely_edited=["sell"])
+
+
+def test_a_change_that_may_matter_gets_a_warning(
+    restore: Callable[..., None], capsys: pytest.CaptureFixture[str]
+) -> None:
+    restore(accepts_changes=False, changed=["sell"])
+    assert "code that 'sell' may depend on has changed" in capsys.readouterr().err
+    restore(accepts_changes=True, changed=["sell"])
+    assert not capsys.readouterr().err
