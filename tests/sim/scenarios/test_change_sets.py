@@ -168,6 +168,22 @@ def test_a_late_call_does_not_set_its_session_back(cluster: Cluster) -> None:
     assert counts(cluster) == [0, 0, 0]
 
 
+def test_a_call_does_not_take_a_number_that_was_used_while_it_ran(cluster: Cluster) -> None:
+    """Two callers share a session by mistake, and the plain write reaches the log first."""
+    one, other = map(cluster.client, cluster.followers())
+    envelope = "raft.once", "session", 1, one.call("raft.clock") + 9000
+    held = []
+    gate = Intercepted(cluster.leader(), lambda payload, send: held.append(send))
+    late = one.send(*envelope, "tickets.take", "ann")
+    cluster.run_until(lambda: held)
+    gate.end()
+    assert other.call(*envelope, "incrby", "n", 7) == 7
+    cluster.leader().service.shard.stage.resend()
+    assert "was another command" in late.error
+    assert other.call(*envelope, "incrby", "n", 7) == 7
+    assert counts(cluster) == [0, 0, 0]
+
+
 def test_batches_take_effect_together_or_not_at_all(cluster: Cluster) -> None:
     """An empty copy of the second batch gets into the log first, as after its caller's timeout."""
     leader, (one, other) = cluster.leader(), cluster.followers()

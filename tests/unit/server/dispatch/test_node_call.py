@@ -158,6 +158,23 @@ def test_a_list_that_a_handler_holds_stays_the_stored_one(words):
         assert cluster.send("ttl", "jobs") > 0
 
 
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [("lmove new jobs left right", "abcz"), ("lmpop 1 jobs left", "bz")],
+)
+def test_a_held_list_stays_the_stored_one_wherever_a_command_names_it(words, expected):
+    def body(node):
+        jobs = node.data["jobs"]
+        node.call(*words.split())
+        jobs.append("z")
+
+    with run(body) as cluster:
+        cluster.send("rpush", "jobs", "a", "b")
+        cluster.send("rpush", "new", "c")
+        cluster.send("run")
+        assert cluster.send("lrange", "jobs", 0, -1) == list(expected)
+
+
 @pytest.mark.parametrize("words", ["hexpire hash 9 fields 1 a", "hdel hash a", "lpop list"])
 @pytest.mark.parametrize("fetches_again", [False, True])
 def test_a_change_to_a_container_that_has_lost_its_place_is_an_error(words, fetches_again):
