@@ -120,21 +120,6 @@ CORE_STDLIB = {
 }  # fmt: skip
 
 
-# Imports flow in one direction. These exceptions import a class only for type annotations, and are
-# listed with the reason.
-BACKWARDS: dict[str, tuple[set[str], str]] = {
-    "_server.clients.connection": (
-        {
-            "_server.clients.buffer_limits",
-            "_server.clients.client_memory",
-            "_server.clients.front",
-            "_server.clients.subscriptions",
-        },
-        "they work on the whole connection, so a protocol would repeat all its fields",
-    ),
-}
-
-
 ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "shard", "stage", "writes"}
 SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
 
@@ -145,16 +130,6 @@ def name_of(path: Path) -> str:
 
 
 NAMES = {name_of(path) for path in [*PYTHON, *PACKAGE.rglob("*.pyi")]}
-
-
-def for_types_alone(path: Path) -> set[int]:
-    """The lines that only a type checker sees."""
-    return {
-        line
-        for _, node in nodes_of([path])
-        if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
-        for line in range(node.body[0].lineno, (node.body[-1].end_lineno or 0) + 1)
-    }
 
 
 def arrows(path: Path) -> Iterator[tuple[str, int]]:
@@ -193,17 +168,7 @@ def test_layers_form_no_cycle() -> None:
 
 def test_modules_import_in_one_direction() -> None:
     paths = {name_of(path): path for path in PYTHON if path != PACKAGE / "__init__.py"}
-    backwards = {(by, name) for name, (those, _) in BACKWARDS.items() for by in those}
-    seen = set()
-    graph: dict[str, set[str]] = {name: set() for name in paths}
-    for name, path in paths.items():
-        for target, line in arrows(path):
-            if (name, target) in backwards:
-                seen.add((name, target))
-                assert line in for_types_alone(path), f"{path}:{line}: only for types"
-            elif target in paths:
-                graph[name].add(target)
-    assert seen == backwards, "what is not imported needs no permission"
+    graph = {name: {target for target, _ in arrows(path)} for name, path in paths.items()}
     try:
         TopologicalSorter(graph).prepare()
     except CycleError as error:

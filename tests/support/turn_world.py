@@ -27,6 +27,7 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.dispatch.rounds import ReadMode, Rounds, read_group
+from pyraft_fast._server.link.members import NOBODY
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.writes.propose import Proposer
@@ -252,13 +253,13 @@ class World:
         )
         self.applier.incarnation = ME
         reader = Reader(self.host, self.proposer, gate, table.stopwatch)
-        self.front = Front(loop, table, reader, lambda: None)
-        self.front.permissions = SimpleNamespace(
+        self.front = Front(loop, table, reader, flush_soon=lambda: None, members=lambda: NOBODY)
+        self.permissions: Any = SimpleNamespace(
             begin=lambda line: setattr(line.caller, "is_authenticated", password is None)
         )
         self.front.clock = self.time
         self.front.reader.holder = SimpleNamespace(hold=self.hold)  # type: ignore[assignment]
-        self.front.watching = SimpleNamespace(by_client={}, leave=lambda client: None)
+        self.watching: Any = SimpleNamespace(by_client={}, leave=lambda client: None)
         self.call = Caller(self)
         self.lines: list[Any] = []
         self.slots = [self.connect() for _ in range(3)]
@@ -360,7 +361,7 @@ class World:
         return group
 
     def connect(self) -> Client:
-        line = Client(self.front)
+        line = Client(self.front, self.permissions, self.watching)
         line.name = f"line {len(self.lines)}"
         line.client = Transport(self, line)
         line.dispatcher = Dispatcher(line)

@@ -4,18 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyraft_fast._config.settings import Settings, output_limits_of
 from pyraft_fast._limits import BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
 from pyraft_fast._native._raw_text import ValueFilter
 from pyraft_fast._native._resp import Parser
 from pyraft_fast._server.bounds import bounds
-from pyraft_fast._server.clients import subscriptions
-from pyraft_fast._server.clients.client_memory import unsent_bytes
-
-if TYPE_CHECKING:
-    from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.interfaces import Client
 
 DEFAULTS: Final = output_limits_of("")
 
@@ -54,25 +50,25 @@ class BufferLimits:
             text += f", and one argument {self._bulk_bytes_max:,} (proto-max-bulk-len)"
         return f"{text}, so split the data"
 
-    def is_exceeded(self, client: Connection) -> bool:
+    def is_exceeded(self, client: Client) -> bool:
         """Whether a client has too much unread output, or has had much for too long."""
-        size, now = unsent_bytes(client), self._loop.time()
+        size, now = client.unsent_bytes(), self._loop.time()
         if size > bounds.output_bytes_max:
             return True
-        if client.last_command == "raft.link":  # a node of another group
+        if client.is_group_link():
             return False
-        limit = self.output["normal" if subscriptions.find(client) is None else "pubsub"]
+        limit = self.output["pubsub" if client.is_subscribed() else "normal"]
         if not 0 < limit.soft_bytes < size:
             self._over_since.pop(client.id, None)
         elif now - self._over_since.setdefault(client.id, now) > limit.soft_seconds:
             return True
         return 0 < limit.hard_bytes < size
 
-    def enforce(self, clients: Iterable[Connection]) -> None:
+    def enforce(self, clients: Iterable[Client]) -> None:
         """Disconnect the clients that exceed their limits. Call it every second."""
         if self.output == DEFAULTS:  # those are checked with each write
             return
-        behind = {client.id: client for client in clients if unsent_bytes(client)}
+        behind = {client.id: client for client in clients if client.unsent_bytes()}
         self._over_since = {key: at for key, at in self._over_since.items() if key in behind}
         for client in filter(self.is_exceeded, behind.values()):
             client.cut()

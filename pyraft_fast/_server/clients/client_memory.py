@@ -3,41 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable, Mapping
+from typing import Final
 
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._server.clients import subscriptions
-
-if TYPE_CHECKING:
-    from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.interfaces import Client
 
 logger = get_logger(__name__)
 
 WARN_AGAIN_SECONDS: Final = 60.0
-WORD_BYTES: Final = 64  # what a parsed word takes beyond its text
-
-
-def unsent_bytes(client: Connection) -> int:
-    """The output that waits for a client to read it."""
-    transport = client.transport
-    return 0 if transport is None else len(client.out) + int(transport.get_write_buffer_size())
-
-
-def held_bytes(client: Connection) -> int:
-    """The memory that disconnecting a client would free."""
-    if client.transport is None:
-        return 0
-    words, size = client.input.parser.unfinished
-    for command in client.input.held:
-        words += len(command)
-        size += sum(map(len, command))
-    size += unsent_bytes(client) + client.input.parser.pending + words * WORD_BYTES
-    size += sum(map(len, getattr(client.dispatch_table, "prefixes", ())))  # of a `TrackedClient`
-    watched = client.front.watching.by_client.get(client)
-    for part in (client.transaction, watched, subscriptions.find(client)):
-        size += getattr(part, "nbytes", 0)
-    return int(size)
 
 
 class ClientMemory:
@@ -47,10 +21,14 @@ class ClientMemory:
     """
 
     def __init__(
-        self, clients: Mapping[int, Connection], stats: Any, loop: asyncio.AbstractEventLoop
+        self,
+        clients: Mapping[int, Client],
+        loop: asyncio.AbstractEventLoop,
+        *,
+        on_evicted: Callable[[], None],
     ) -> None:
         self._clients = clients
-        self._stats = stats
+        self._on_evicted = on_evicted
         self._loop = loop
         self.bytes_max = 0  # 0 sets no limit
         self._estimate_bytes = 0  # the last total, plus the large replies since then
@@ -75,9 +53,9 @@ class ClientMemory:
         sizes = {
             client: size
             for client in self._clients.values()
-            if (size := held_bytes(client))
+            if (size := client.held_bytes())
             and client.info.is_evictable
-            and client.last_command != "raft.link"
+            and not client.is_group_link()
         }
         total = sum(sizes.values())
         for client in sorted(sizes, key=sizes.__getitem__, reverse=True):
@@ -89,10 +67,10 @@ class ClientMemory:
         self._evicted = {number for number in self._evicted if number in self._clients}
         return bool(self._evicted)
 
-    def _evict(self, client: Connection, size: int) -> None:
+    def _evict(self, client: Client, size: int) -> None:
         client.abort()
         self._evicted.add(client.id)
-        self._stats.evicted += 1
+        self._on_evicted()
         if self._loop.time() - self._warned_at >= WARN_AGAIN_SECONDS:
             self._warned_at = self._loop.time()
             logger.warning(

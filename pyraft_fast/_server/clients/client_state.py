@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import takewhile
+from typing import Final
 
 from pyraft_fast._native._resp import Parser
+
+WORD_BYTES: Final = 64  # the memory that a parsed word takes beyond its text
 
 
 class InputBuffer:
@@ -24,6 +27,14 @@ class InputBuffer:
     def has_commands(self) -> bool:
         """Whether any command may be waiting for its dispatch."""
         return self.has_more or bool(self.held)
+
+    def held_bytes(self) -> int:
+        """The memory that the input takes."""
+        words, size = self.parser.unfinished
+        for command in self.held:
+            words += len(command)
+            size += sum(map(len, command))
+        return size + self.parser.pending + words * WORD_BYTES
 
     def drop_commands(self) -> None:
         """Dispatch none of the commands that have arrived."""

@@ -23,6 +23,7 @@ cdef bint _is_plain(value) noexcept
 cdef class Connection(Origin):
     cdef object __weakref__
     cdef public Front front
+    cdef readonly object permissions, watching
     cdef public long long id
     cdef readonly ClientInfo info
     cdef readonly InputBuffer input

@@ -11,10 +11,11 @@ blocking command ends with the first, and a node that has sent its clients away 
 from __future__ import annotations
 
 import contextlib
+import os
 import socket
 from asyncio import Transport
-from collections.abc import Callable
-from typing import Any, Protocol
+from collections.abc import Callable, Mapping
+from typing import Any, Protocol, cast
 
 from pyraft_fast._calling.packed_calls import pack_reply
 from pyraft_fast._commands.envelope import wrap_answer
@@ -27,10 +28,12 @@ from pyraft_fast._native._queues import Numbers, Queue
 from pyraft_fast._native._resp import Parser, drain, encode_into
 from pyraft_fast._native._system import send_some
 from pyraft_fast._platform import cork
+from pyraft_fast._refusals import TooManyClients
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_state import ClientInfo, InputBuffer
 from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.interfaces import Authorizer, WatchKeeper
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.clients.reply_budget import ReplyBudget
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
@@ -74,9 +77,13 @@ class Mode(Protocol):
 class Connection(Origin):
     """A client; `proto`, `name` and the like are changed by the connection commands."""
 
-    def __init__(self, front: Front) -> None:
+    def __init__(
+        self, front: Front, permissions: Authorizer[Connection], watching: WatchKeeper[Connection]
+    ) -> None:
         super().__init__()
         self.front = front
+        self.permissions = permissions
+        self.watching = watching
         self.id = 0
         self.info = ClientInfo()
         self.input = InputBuffer(front.limits.new_parser(front.dispatch_table.value_filter))
@@ -116,7 +123,9 @@ class Connection(Origin):
             self._fd = self.socket.fileno()
         self.info.peer = address_of(transport.get_extra_info("peername"))
         transport.set_write_buffer_limits(high=bounds.output_bytes_pause)
-        refusal = self.front.register(self)
+        self.info.born = self.info.seen = self.front.clock
+        self.id = self.front.register(self)
+        refusal = self.permissions.begin(self) if self.id else TooManyClients()
         if refusal is not None:
             self.emit(refusal)
             self.close()
@@ -151,6 +160,66 @@ class Connection(Origin):
         self.out = bytearray()
         self.input.parser = Parser()
         self.front.forget(self)
+
+    def release_socket(self, null_fd: int) -> None:
+        """In a forked child, redirect the socket's descriptor to /dev/null."""
+        if self.socket is not None:
+            os.dup2(null_fd, self.socket.fileno(), inheritable=False)
+            self.socket = None
+
+    # Limits
+
+    def is_group_link(self) -> bool:
+        """Whether the client is a node of another group."""
+        return self.last_command == "raft.link"
+
+    def is_subscribed(self) -> bool:
+        """Whether the client listens to any channel or pattern."""
+        return self in self.front.host.store.channels.clients
+
+    def is_answered(self) -> bool:
+        """Whether every command that has arrived has its answer."""
+        return not (self.waiting or self.unconfirmed or self.input.has_commands())
+
+    def unsent_bytes(self) -> int:
+        """The output that waits for the client to read it."""
+        if self.transport is None:
+            return 0
+        return len(self.out) + self.transport.get_write_buffer_size()
+
+    def held_bytes(self) -> int:
+        """The memory that disconnecting the client would free."""
+        if self.transport is None:
+            return 0
+        size = self.input.held_bytes() + self.unsent_bytes()
+        size += sum(map(len, getattr(self.dispatch_table, "prefixes", ())))  # of a `TrackedClient`
+        subscriber = self.front.host.store.channels.clients.get(self)
+        for part in (self.transaction, self.watching.by_client.get(self), subscriber):
+            size += getattr(part, "nbytes", 0)
+        return size
+
+    def close_if_idle(self, since: float) -> None:
+        """Disconnect a client that has neither sent nor read anything since this `Front.clock`."""
+        if self._is_behind():
+            if self.info.read_at < since:
+                self.abort()  # a clean close would wait for it to read
+            return
+        is_busy = self.waiting or self.unconfirmed or self.input.held
+        is_listening = self.is_subscribed() or self in self.front.monitors
+        if self.info.seen < since and not (is_busy or is_listening):
+            self.close()
+            self.flush()
+
+    def _is_behind(self) -> bool:
+        """Whether output waits for the client. If so, `read_at` is when it last took some."""
+        if self.transport is None or not self.unsent_bytes():
+            self.info.read_bytes = -1
+            return False
+        read_bytes = max(0, self.info.sent_bytes - self.transport.get_write_buffer_size())
+        if read_bytes > self.info.read_bytes:
+            self.info.read_bytes = read_bytes
+            self.info.read_at = self.info.seen = self.front.clock
+        return True
 
     # Commands
 
@@ -460,6 +529,13 @@ class Connection(Origin):
                 self.input.is_reading = False
                 self.transport.pause_reading()
 
+    def close_now(self) -> None:
+        """Write the answers that exist, and close without waiting for any others."""
+        self.close()
+        self.flush()
+        if self.transport is not None:
+            self.transport.close()
+
     def crowded(self) -> bool:
         """Flush, and return whether the client must read before more is produced."""
         self.flush()
@@ -480,6 +556,11 @@ class Connection(Origin):
         self.parked = None
         self.take(value, source)
         self.settle()
+
+
+def connections_of(front: Front) -> Mapping[int, Connection]:
+    """A node's clients by id, with their own type. Only `Connection.attach` registers any."""
+    return cast("Mapping[int, Connection]", front.clients)
 
 
 class Fanout(Origin):

@@ -30,8 +30,7 @@ from pyraft_fast._server.clients import (
     tracking_commands,
     transactions,
 )
-from pyraft_fast._server.clients.client_memory import unsent_bytes
-from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection
+from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection, connections_of
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._server.sharding.interface import COMMANDS as LINKS
@@ -70,7 +69,7 @@ Words = list[str]
 )
 def hello(connection: Connection, words: Words) -> object:
     """If any option is refused, none takes effect."""
-    permissions = connection.front.permissions
+    permissions = connection.permissions
     if len(words) == 3 and words[2].upper() == "IDENTITY":
         return Map({**_greet(connection, words[:2]), **_identity(connection)})
     return permissions.identify(connection, words, lambda: _greet(connection, words))
@@ -94,7 +93,7 @@ def _identity(connection: Connection) -> dict[str, object]:
 
 
 def _greet(connection: Connection, words: Words) -> Map:
-    permissions = connection.front.permissions
+    permissions = connection.permissions
     wanted = greet(words, permissions.users, connection.caller.is_authenticated)
     if wanted.user is not None:
         permissions.become(connection, wanted.user)
@@ -124,7 +123,7 @@ def _greet(connection: Connection, words: Words) -> Map:
     harmless=True,
 )
 def auth(connection: Connection, words: Words) -> object:
-    permissions = connection.front.permissions
+    permissions = connection.permissions
 
     def enter() -> Status:
         permissions.become(connection, authenticate(words, permissions.users))
@@ -183,7 +182,7 @@ def reset(connection: Connection, words: Words) -> Status:
     connection.front.monitors.pop(connection, None)
     _read_at(connection, connection.front.read_queue.default)
     connection.enter(0)
-    connection.front.permissions.begin(connection)
+    connection.permissions.begin(connection)
     return Status("RESET")
 
 
@@ -249,7 +248,7 @@ def discard(connection: Connection, words: Words) -> Status:
 def watch(connection: Connection, words: Words) -> RawReply:
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
-    connection.front.watching.watch(connection, words[1:])
+    connection.watching.watch(connection, words[1:])
     return NO_REPLY  # answered when its entry is applied
 
 
@@ -257,7 +256,7 @@ def watch(connection: Connection, words: Words) -> RawReply:
     "UNWATCH", "2.2.0", "Forgets all watched keys.", group="transactions", at_once=True, fast=True
 )
 def unwatch(connection: Connection, words: Words) -> Status:
-    connection.front.watching.leave(connection)
+    connection.watching.leave(connection)
     return OK
 
 
@@ -333,7 +332,7 @@ def describe(connection: Connection) -> str:
         f"name={connection.info.name} "
         f"age={int(now - connection.info.born)} idle={int(now - connection.info.seen)} "
         f"flags={flags or 'N'} db={database} {subscriptions.describe(subscriber)} "
-        f"multi={queued} omem={unsent_bytes(connection)} "
+        f"multi={queued} omem={connection.unsent_bytes()} "
         f"cmd={connection.last_command or 'NULL'} user={connection.caller.user.name} "
         f"redir={tracking_commands.client_getredir(connection, [])} resp={connection.proto} "
         f"lib-name={connection.info.lib_name} lib-ver={connection.info.lib_ver}"
@@ -347,7 +346,7 @@ def client_info(connection: Connection, words: Words) -> Verbatim:
 
 def client_list(connection: Connection, words: Words) -> Verbatim:
     """CLIENT LIST [TYPE type | ID id ...]: a line for each connection."""
-    clients = connection.front.clients
+    clients = connections_of(connection.front)
     chosen = list(clients.values())
     if len(words) > 2:
         option = words[2].upper()
@@ -381,7 +380,7 @@ def type_of(connection: Connection) -> str:
 
 def client_kill(connection: Connection, words: Words) -> Status | int:
     """CLIENT KILL addr:port, or CLIENT KILL with filters, which returns a count."""
-    clients = list(connection.front.clients.values())
+    clients = list(connections_of(connection.front).values())
     if len(words) == 3:
         found = [client for client in clients if client.info.peer == words[2]]
         if not found:
@@ -406,7 +405,7 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
             kind = client_type(value)
             clients = [client for client in clients if type_of(client) == kind]
         elif option == "USER":
-            if value not in connection.front.permissions.users.known:
+            if value not in connection.permissions.users.known:
                 raise CommandError(f"No such user '{value[:128]}'")
             clients = [client for client in clients if client.caller.user.name == value]
         elif option == "LADDR":
@@ -478,7 +477,7 @@ def client_unpause(connection: Connection, words: Words) -> Status:
 
 def client_unblock(connection: Connection, words: Words) -> int:
     """CLIENT UNBLOCK id [TIMEOUT|ERROR]: end another client's blocking command."""
-    other = connection.front.clients.get(integer(words[2]))
+    other = connections_of(connection.front).get(integer(words[2]))
     reason = words[3].upper() if len(words) == 4 else "TIMEOUT"
     if reason not in ("TIMEOUT", "ERROR"):
         raise CommandError("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")

@@ -15,7 +15,7 @@ from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._resp import Parser
 from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
-from pyraft_fast._server.clients import monitor, transactions
+from pyraft_fast._server.clients import monitor, subscriptions, transactions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.long_reads import in_steps
 from pyraft_fast._server.clients.transactions import Transaction, exec_words
@@ -47,6 +47,7 @@ class Dispatcher:
     def connection_lost(self, exc: Exception | None) -> None:
         with fatal_errors():
             self.connection.detach()
+            subscriptions.end(self.connection)
 
     def data_received(self, data: bytes) -> None:
         try:
@@ -255,7 +256,7 @@ class Dispatcher:
                     continue
             sent = words
             if client.caller.is_restricted or front.translate is not None:
-                command, words = front.permissions.signed(client, command, words)
+                command, words = client.permissions.signed(client, command, words)
             command = self._variant_of(command, words)
             if client.transaction is not None and isinstance(client.transaction, Transaction):
                 transaction = client.transaction

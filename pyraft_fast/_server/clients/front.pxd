@@ -36,8 +36,6 @@ cdef class Front:
     cdef public dict held
     cdef public dict monitors
     cdef public dict promised
-    cdef public object permissions
-    cdef public object watching
     cdef public Stats stats
     cdef public object slow_log
     cdef public bint is_parting, is_cut_off

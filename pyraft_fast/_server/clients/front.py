@@ -5,26 +5,23 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
 
+from pyraft_fast._commands.state.store import Key
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import CLIENTS_MAX, OUTPUT_BYTES_MAX, SUBSCRIBER_BYTES_MAX
 from pyraft_fast._loggers import get_logger
-from pyraft_fast._refusals import TooManyClients
 from pyraft_fast._server.bounds import SWEEP_SECONDS
-from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.buffer_limits import BufferLimits
 from pyraft_fast._server.clients.calls import CallQueue
-from pyraft_fast._server.clients.client_memory import ClientMemory, unsent_bytes
+from pyraft_fast._server.clients.client_memory import ClientMemory
+from pyraft_fast._server.clients.interfaces import Client, WorkerClient
 from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.dispatch.table import DispatchTable
-from pyraft_fast._server.link.members import NOBODY, Members
+from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast.errors import RaftException, TryAgain, Uncertain
-
-if TYPE_CHECKING:
-    from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast.errors import TryAgain, Uncertain
 
 logger = get_logger(__name__)
 
@@ -45,6 +42,9 @@ class Stats:
         self.per_second = 0
         self._seen = (0.0, 0)
 
+    def count_eviction(self) -> None:
+        self.evicted += 1
+
     def second_passed(self, now: float) -> None:
         """Update the command rate."""
         then, commands = self._seen
@@ -56,8 +56,8 @@ class Stats:
 class Front:
     """The parts that all clients share. Loop thread only.
 
-    `flush_soon` settles the origins that have answers at the end of the turn. Clients' ids follow
-    `last_id`.
+    `flush_soon` settles the origins that have answers at the end of the turn. `members` returns the
+    cluster's membership. Clients' ids follow `last_id`.
     """
 
     def __init__(
@@ -65,7 +65,9 @@ class Front:
         loop: asyncio.AbstractEventLoop,
         dispatch_table: DispatchTable,
         reader: Reader,
+        *,
         flush_soon: Callable[[], None],
+        members: Callable[[], Members],
         last_id: int = 0,
     ) -> None:
         self.loop = loop
@@ -78,15 +80,13 @@ class Front:
         self.read_queue = reader.read_queue
         self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
         self.calls = CallQueue(loop, dispatch_table, reader, self.retry_later)
-        self.clients: dict[int, Connection] = {}
-        self.workers: dict[Any, None] = {}  # the connections of a web server's other workers
-        self.held: dict[Connection, None] = {}  # by the gate, or because the proposer is full
-        self.monitors: dict[Connection, None] = {}
-        self.promised: dict[Any, int] = {}  # keys that waiting clients are taking from
-        self.permissions: Any = None  # `Permissions`
-        self.translate: Any = None  # applies `rename-command`, if there is any
-        self.watching: Any = None  # `ClientWatches`
-        self.members: Callable[[], Members] = lambda: NOBODY
+        self.clients: dict[int, Client] = {}  # by id; see also `connection.connections_of`
+        self.workers: dict[WorkerClient, None] = {}  # a web server's other workers
+        self.held: dict[Client, None] = {}  # by the gate, or because the proposer is full
+        self.monitors: dict[Client, None] = {}
+        self.promised: dict[Key, int] = {}  # keys that waiting clients are taking from
+        self.translate: Callable[[list[list[str]]], None] | None = None  # for `rename-command`
+        self.members = members
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch, dispatch_table.executor.secrets)
         self.is_parting = False  # the node stops: a refusal also ends its connection
@@ -97,7 +97,7 @@ class Front:
         self.clients_max = CLIENTS_MAX
         self.limits = BufferLimits(loop)
         self.subscriber_bytes_max = SUBSCRIBER_BYTES_MAX
-        self.memory = ClientMemory(self.clients, self.stats, loop)
+        self.memory = ClientMemory(self.clients, loop, on_evicted=self.stats.count_eviction)
 
     def limit_clients(self, settings: Settings) -> None:
         """Take over the limits on the number of clients and on their memory."""
@@ -111,41 +111,20 @@ class Front:
         self.clock = self.loop.time()
         self.stats.second_passed(self.clock)
         self.limits.enforce(self.clients.values())
-        since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
-        for client in list(self.clients.values()) if idle_seconds_max else ():
-            if self._is_behind(client):
-                if client.info.read_at < since:
-                    client.abort()  # a clean close would wait for it to read
-                continue
-            is_busy = client.waiting or client.unconfirmed or client.input.held
-            is_listening = subscriptions.find(client) or client in self.monitors
-            if client.info.seen < since and not (is_busy or is_listening):
-                client.close()
-                client.flush()
+        if idle_seconds_max:
+            since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
+            for client in list(self.clients.values()):
+                client.close_if_idle(since)
 
-    def _is_behind(self, client: Connection) -> bool:
-        """Whether output waits for a client. If so, `read_at` is when it last took some."""
-        if client.transport is None or not unsent_bytes(client):
-            client.info.read_bytes = -1
-            return False
-        read_bytes = max(0, client.info.sent_bytes - client.transport.get_write_buffer_size())
-        if read_bytes > client.info.read_bytes:
-            client.info.read_bytes = read_bytes
-            client.info.read_at = client.info.seen = self.clock
-        return True
-
-    def register(self, connection: Connection) -> RaftException | None:
-        """Add a new client, or return the error to close it with."""
+    def register(self, client: Client) -> int:
+        """Add a new client, and return its id. Returns 0 if the node is full."""
         if len(self.clients) >= self.clients_max:
             self.count_refusal()
-            return TooManyClients()
+            return 0
         self.stats.connections += 1
         self._ids += 1
-        connection.id = self._ids
-        connection.info.born = connection.info.seen = self.clock
-        self.clients[connection.id] = connection
-        refusal: RaftException | None = self.permissions.begin(connection)
-        return refusal
+        self.clients[self._ids] = client
+        return self._ids
 
     def count_refusal(self) -> None:
         """Count a client that came when the node was full, and warn of the first one."""
@@ -158,12 +137,11 @@ class Front:
                 len(self.clients),
             )
 
-    def forget(self, connection: Connection) -> None:
+    def forget(self, client: Client) -> None:
         """Remove a disconnected client."""
-        subscriptions.end(connection)
-        self.clients.pop(connection.id, None)
-        self.monitors.pop(connection, None)
-        self.held.pop(connection, None)
+        self.clients.pop(client.id, None)
+        self.monitors.pop(client, None)
+        self.held.pop(client, None)
 
     def resume(self) -> None:
         """Let the connections and calls that were held try again."""
@@ -177,8 +155,13 @@ class Front:
     def halt(self, reason: str) -> None:
         """The node's state may be wrong, so no answer that came from it may leave."""
         error = Uncertain(f"{reason}; the command may have been executed")
-        for origin in [*self.proposer.senders_to_flush, *self.clients.values(), *self.workers]:
-            origin.lapse(error)
+        senders: list[Origin | Client | WorkerClient] = [
+            *self.proposer.senders_to_flush,
+            *self.clients.values(),
+            *self.workers,
+        ]
+        for sender in senders:
+            sender.lapse(error)
 
     def is_stopping(self) -> bool:
         """Whether the node refuses commands because it shuts down."""
@@ -192,22 +175,16 @@ class Front:
 
     def is_answered(self) -> bool:
         """Whether every command that has arrived has its answer."""
-        clients = self.clients.values()
-        busy = (
-            client.waiting or client.unconfirmed or client.input.has_commands()
-            for client in clients
-        )
-        return not (self.calls.count or self.calls.is_holding() or any(busy))
+        if self.calls.count or self.calls.is_holding():
+            return False
+        return all(client.is_answered() for client in self.clients.values())
 
     def close_clients(self) -> None:
         """Flush and close all connections."""
         for worker in list(self.workers):
             worker.close()
         for client in list(self.clients.values()):
-            client.close()
-            client.flush()
-            if client.transport is not None:
-                client.transport.close()
+            client.close_now()
 
     def release_sockets(self) -> None:
         """In a forked child: release its copies of the clients' sockets.
@@ -216,8 +193,6 @@ class Front:
         """
         with open(os.devnull, "rb") as null:
             for client in self.clients.values():
-                if client.socket is not None:
-                    os.dup2(null.fileno(), client.socket.fileno(), inheritable=False)
-                    client.socket = None
+                client.release_socket(null.fileno())
             for worker in self.workers:
                 os.dup2(null.fileno(), worker.fd, inheritable=False)

@@ -30,7 +30,7 @@ from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, Signature
 from pyraft_fast._commands.notifications.channels import PATTERN
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients import subscriptions
-from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.connection import Connection, connections_of
 from pyraft_fast._server.clients.connection_commands import describe, local_address
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.startup_access import StartupAccess
@@ -146,7 +146,7 @@ class Permissions:
 
     def review(self) -> None:
         """The users are current now: undo what was granted under rules that have changed."""
-        for connection in list(self._front.clients.values()):
+        for connection in list(connections_of(self._front).values()):
             caller = connection.caller
             granted, caller.provisional = caller.provisional, None
             if granted not in (None, caller.user.encode()) and (
@@ -230,7 +230,7 @@ class Permissions:
     def _changed(self, name: str) -> None:
         """Update the connections of a changed or deleted user, or of all if `name` is empty."""
         self._startup_access.users_changed()
-        for connection in list(self._front.clients.values()):
+        for connection in list(connections_of(self._front).values()):
             caller = connection.caller
             if name and caller.user.name != name:
                 continue

@@ -43,10 +43,12 @@ class Ports:
         settings: Settings,
         listener: socket.socket,
         others: Sequence[socket.socket],
+        *,
         make_port: Callable[..., ClientPort],
+        make_connection: Callable[[], Connection],
     ) -> None:
+        self._make_connection = make_connection
         self._loop = loop
-        self._front = front
         self._settings = settings
         self._silent_until = 0.0
         self._context: Reloadable[ClientContexts] | None = None
@@ -77,7 +79,7 @@ class Ports:
         self._ports.append(port)
 
     def _plain(self) -> Dispatcher:
-        return Dispatcher(Connection(self._front))
+        return Dispatcher(self._make_connection())
 
     def tls_context(self) -> ssl.SSLContext | None:
         """The context for the next TLS client, or None without a TLS port. For any thread."""

@@ -28,7 +28,7 @@ from pyraft_fast._limits import BACKUPS_MAX, KIB
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._rdb.files import Entry, RdbLibrary, write_file
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.connection import Connection, connections_of
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.snapshots.backups import IDLE_SECONDS
 from pyraft_fast._server.snapshots.stall_watch import StallWatch
@@ -66,7 +66,7 @@ def replconf(connection: Connection, words: Words) -> Reply:
     group_refusal=not_in_groups,
 )
 def sync(connection: Connection, words: Words) -> Export:
-    clients = connection.front.clients.values()
+    clients = connections_of(connection.front).values()
     if sum(isinstance(client.parked, Export) for client in clients) >= BACKUPS_MAX:
         raise TryAgain(f"this node is already sending {BACKUPS_MAX} RDB files")
     return Export(connection)

@@ -9,7 +9,7 @@ RESP2 cannot tell messages from replies, so `LISTENING` restricts what such a su
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyraft_fast._commands.notifications.channels import (
     KINDS,
@@ -23,14 +23,12 @@ from pyraft_fast._commands.spec import SPECS, Commands
 from pyraft_fast._limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
 from pyraft_fast._native._resp import encode_into
 from pyraft_fast._native._routing import slot_of
+from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.host import Host
 from pyraft_fast.errors import ClusterDown, CommandError, ExecAbort, RaftException
 from pyraft_fast.protocol._answers import RawReply
 from pyraft_fast.protocol.replies import NO_REPLY, Push
-
-if TYPE_CHECKING:
-    from pyraft_fast._server.clients.connection import Connection
-    from pyraft_fast._server.dispatch.bound_command import BoundCommand
-    from pyraft_fast._server.host import Host
 
 COMMANDS: Final = Commands("pubsub")
 UNSUBSCRIBES_PER_TURN: Final = 2000

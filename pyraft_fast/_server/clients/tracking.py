@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._limits import TRACKED_BYTES_MAX
 from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.clients.connection import Connection, connections_of
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
 
 if TYPE_CHECKING:
     from pyraft_fast._server.apply.applier import Applier
-    from pyraft_fast._server.clients.connection import Connection
     from pyraft_fast._server.clients.front import Front
     from pyraft_fast._server.dispatch.table import DispatchTable
 
@@ -99,7 +99,7 @@ class TrackedClient:
             if self.connection.proto == 3:
                 self._send(PubSubMessage("invalidate", keys))
             return
-        recipient = self.connection.front.clients.get(self.redirect)
+        recipient = connections_of(self.connection.front).get(self.redirect)
         if recipient is None:
             self.is_broken = True
             if self.connection.proto == 3:

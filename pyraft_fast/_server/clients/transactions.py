@@ -29,7 +29,7 @@ from pyraft_fast._limits import BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, MIB, TRAN
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._resp import begin_array, encode_into, encoded_reply
 from pyraft_fast._server.bounds import bounds
-from pyraft_fast._server.clients.client_memory import WORD_BYTES
+from pyraft_fast._server.clients.client_state import WORD_BYTES
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
@@ -155,7 +155,7 @@ class Transaction(Origin):
     def _exec(self) -> bool:
         connection = self.connection
         front = self._front
-        is_watched = connection in front.watching.by_client
+        is_watched = connection in connection.watching.by_client
         self._is_pipelined = not is_watched and self._may_pipeline()
         if connection.waiting and not self._is_pipelined:
             return False
@@ -165,7 +165,7 @@ class Transaction(Origin):
             connection.hold()
             return False
         connection.transaction = None
-        watched = front.watching.leave(connection) if is_watched else None
+        watched = connection.watching.leave(connection) if is_watched else None
         if verdict is not None or not (self.commands or watched):
             connection.reply([] if verdict is None else verdict)
             return True
@@ -176,7 +176,7 @@ class Transaction(Origin):
             writes = writes or command.write
         begin_array(self.out, len(self.commands))
         if watched is not None or (writes and self._must_be_one_command()):
-            self._watch = front.watching.propose(self, watched)
+            self._watch = connection.watching.propose(self, watched)
             connection.expect(1)
         elif writes:
             front.proposer.write_together(self, connection, self.commands)
@@ -231,7 +231,9 @@ class Transaction(Origin):
             verdict = front.gate.admit(caller, command, words)
             if verdict is None:
                 if caller.is_restricted:
-                    self.commands[at] = front.permissions.signed(self.connection, command, words)
+                    self.commands[at] = self.connection.permissions.signed(
+                        self.connection, command, words
+                    )
             elif isinstance(verdict, OutOfMemory):
                 return ExecAbort(f"Transaction discarded because of: {verdict.wire()}")
             elif isinstance(verdict, (NoPerm, CommandError)):  # as in Redis, the others still run
@@ -296,7 +298,7 @@ class Transaction(Origin):
         if self._instead is None or not isinstance(error, TryAgain):
             self._instead = error
         if self._watch is not None:
-            self._front.watching.forget(self._watch)
+            self.connection.watching.forget(self._watch)
         Origin.refuse(self, error)
 
     def proceed(self) -> None:
@@ -389,8 +391,7 @@ def discard(connection: Connection) -> WatchEntry | None:
     if isinstance(connection.transaction, Transaction):
         connection.transaction = None
     connection.caller.is_queueing = False
-    watched: WatchEntry | None = connection.front.watching.leave(connection)
-    return watched
+    return connection.watching.leave(connection)
 
 
 def is_checked_at_exec(

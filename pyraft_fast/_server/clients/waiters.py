@@ -28,6 +28,7 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._native._keyspace import Keyspace
 from pyraft_fast._native._raw_text import decode_raw, has_raw
 from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.connection import connections_of
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN
@@ -394,7 +395,7 @@ class Waits:
 
         Callers in this process keep waiting, since they have no other node to go to.
         """
-        clients = self._front.clients.values()
+        clients = connections_of(self._front).values()
         blocked = [
             (client, client.parked) for client in clients if isinstance(client.parked, Waiter)
         ]

@@ -11,6 +11,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.connection import connections_of
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.waiters import Waits
 from pyraft_fast._server.consensus import ConsensusRequest
@@ -110,7 +111,7 @@ class GroupReplica(Replica):
                 self._begin()
             except ConfigError as error:
                 self._state.fail(str(error), 1)
-            for client in list(front.clients.values()):
+            for client in list(connections_of(front).values()):
                 if client.waiting or client.caller.is_queueing:  # its commands have no slot checks
                     client.lapse(RaftException("the cluster is being divided into groups"))
         if self.agent is None:
@@ -130,7 +131,7 @@ class GroupReplica(Replica):
 
     def _check_early_clients(self) -> None:
         """Clients that came before the group had the cluster's users must authenticate."""
-        for client in self._service.front.clients.values():
+        for client in connections_of(self._service.front).values():
             if client.caller.provisional is None:  # `Permissions.review` deals with the others
                 client.caller.is_authenticated = False
         self.host.store.databases.users.refresh()  # lets them in again if the cluster is open

@@ -16,7 +16,7 @@ from pyraft_fast._development import is_stopping_all
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients import connection_commands
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.clients.connection import Fanout
+from pyraft_fast._server.clients.connection import Connection, Fanout
 from pyraft_fast._server.clients.direct import DirectReads
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.monitor import show_own_call
@@ -99,7 +99,12 @@ class NodeService:
         # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
         last_id = system.new_rng().randrange(2**50, 2**52)
         front = self.front = Front(
-            loop, shard.dispatch_table, shard.reader, shard.turn.settle_soon, last_id
+            loop,
+            shard.dispatch_table,
+            shard.reader,
+            flush_soon=shard.turn.settle_soon,
+            members=self._members,
+            last_id=last_id,
         )
         self.direct = DirectReads(shard, front)
         self.readiness = Readiness(host, loop, settings, shard)
@@ -116,10 +121,11 @@ class NodeService:
         self.waits = shard.dispatch_table.waits = Waits(loop, front)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
-        front.members = self._members
-        front.watching = ClientWatches(front, shard)
+        self._watching = ClientWatches(front, shard)
         stranger = partial(refuse_stranger, settings)
-        front.permissions = Permissions(front, self.startup_access, shard.applier, stranger)
+        self._permissions = Permissions(
+            front, self.startup_access, shard.applier, refuse_stranger=stranger
+        )
         self.grouping = GroupReplica(self)
         store = host.store
         users = store.databases.users
@@ -190,7 +196,7 @@ class NodeService:
         """The shard has caught up with the log, or has fallen behind."""
         if self.availability.is_current:
             self.startup_access.open()
-            self.front.permissions.review()
+            self._permissions.review()
             self.front.resume()
         else:
             self.startup_access.close()
@@ -220,7 +226,8 @@ class NodeService:
                 self.settings,
                 self._listener,
                 self._others,
-                self.system.make_client_port,
+                make_port=self.system.make_client_port,
+                make_connection=partial(Connection, self.front, self._permissions, self._watching),
             )
         except ConfigError as error:  # a file has changed since the node began to start
             self.state.fail(str(error), 1)
@@ -369,7 +376,7 @@ class NodeService:
         self.startup_access.save()
         if self.ports is not None:
             self.ports.second_passed()
-        self.front.watching.second_passed()
+        self._watching.second_passed()
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 
     def _status_received(self, status: dict[str, Any]) -> None:

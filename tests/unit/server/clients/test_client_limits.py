@@ -14,7 +14,6 @@ from pyraft_fast._commands.state.footprint import Footprint
 from pyraft_fast._limits import FILES_KEPT, MIB
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.clients import acceptor
-from pyraft_fast._server.clients.client_memory import held_bytes, unsent_bytes
 from pyraft_fast._server.clients.subscriptions import SUBSCRIPTION_BYTES
 from pyraft_fast._server.process import standalone
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
@@ -83,7 +82,7 @@ def test_all_that_a_client_holds_counts(tmp_path: Path, name: str) -> None:
             client.reply()
         if name not in HOARDS:
             client.socket.sendall(encode(["MSET", *[LONG] * 8, "k", "v"]).removesuffix(b"v\r\n"))
-        eventually(lambda: 800_000 <= node.in_loop(lambda: held_bytes(connection)) < 1_200_000)
+        eventually(lambda: 800_000 <= node.in_loop(lambda: connection.held_bytes()) < 1_200_000)
         assert admin.ask("CONFIG SET maxmemory-clients 500kb") == "OK"
         eventually(lambda: connection.transport is None)
         assert "evicted_clients:1\r\n" in admin.ask("INFO stats")
@@ -94,7 +93,7 @@ def test_a_client_holds_nothing_after_it_has_let_go(tmp_path: Path) -> None:
         connection = service(node).front.clients[client.ask("CLIENT ID")]
         client.ask("WATCH k", "MULTI", "SET k v", "EXEC", "HELLO 3")
         client.ask("SUBSCRIBE a", "SUBSCRIBE b", "UNSUBSCRIBE b")
-        assert node.in_loop(lambda: held_bytes(connection)) == 1 + SUBSCRIPTION_BYTES
+        assert node.in_loop(lambda: connection.held_bytes()) == 1 + SUBSCRIPTION_BYTES
 
 
 def test_tracked_keys_are_invalidated_at_the_limit(tmp_path: Path) -> None:
@@ -110,7 +109,7 @@ def test_clients_are_evicted_before_keys(node: FakeNode, monkeypatch: pytest.Mon
     front = service(node).front
     with node.client() as slow, node.client() as admin:
         stall(node, slow)
-        (held,) = (one.id for one in front.clients.values() if unsent_bytes(one))
+        (held,) = (one.id for one in front.clients.values() if one.unsent_bytes())
         # As with a real transport, the memory is free only once the connection is gone.
         monkeypatch.setattr(Footprint, "used_bytes", lambda _: 99 * MIB * (held in front.clients))
         limits = "maxmemory 64mb maxmemory-policy allkeys-random maxmemory-clients 10%"
@@ -134,8 +133,8 @@ def test_the_timeout_closes_a_client_only_if_it_reads_nothing(node: FakeNode) ->
         first, second = front.clients.values()
         node.in_loop(lambda: front.second_passed(50))
         while first.transport is not None:  # the kernel may still take a little for it
-            unsent = node.in_loop(lambda: unsent_bytes(second))
-            while node.in_loop(lambda: unsent_bytes(second)) == unsent:
+            unsent = node.in_loop(lambda: second.unsent_bytes())
+            while node.in_loop(lambda: second.unsent_bytes()) == unsent:
                 assert slow.file.read(65536)
             node.in_loop(wait_a_minute)
         assert not second.closing

@@ -1,0 +1,80 @@
+"""The interfaces through which the lower modules of this folder call the higher ones.
+
+    limits, `Front`  <--  `Connection`  <--  transactions, subscriptions, permissions, watches
+
+Imports point to the left. `Front` and the limits know a connection only as a `Client`, and a
+connection knows the node's permissions and watches as an `Authorizer` and a `WatchKeeper`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Protocol, TypeVar
+
+from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.acl.users import Users
+from pyraft_fast._commands.notifications.channels import PubSubMessage
+from pyraft_fast._commands.state.watches import Watch, WatchEntry
+from pyraft_fast._server.clients.client_state import ClientInfo
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast.errors import RaftException
+
+ConnectionT = TypeVar("ConnectionT")
+ConnectionT_contra = TypeVar("ConnectionT_contra", contravariant=True)
+
+
+class Client(Protocol):
+    """See `connection.Connection`."""
+
+    id: int
+    info: ClientInfo
+
+    def unsent_bytes(self) -> int: ...
+    def held_bytes(self) -> int: ...
+    def is_group_link(self) -> bool: ...
+    def is_subscribed(self) -> bool: ...
+    def is_answered(self) -> bool: ...
+    def wake(self, senders_to_flush: list[Origin]) -> None: ...
+    def receive(self, message: PubSubMessage) -> None: ...
+    def close_if_idle(self, since: float) -> None: ...
+    def close_now(self) -> None: ...
+    def cut(self) -> None: ...
+    def abort(self) -> None: ...
+    def lapse(self, error: RaftException) -> None: ...
+    def release_socket(self, null_fd: int) -> None: ...
+
+
+class WorkerClient(Protocol):
+    """See `workers.WorkerConnection`."""
+
+    fd: int
+
+    def close(self) -> None: ...
+    def lapse(self, error: RaftException) -> None: ...
+
+
+class Authorizer(Protocol[ConnectionT_contra]):
+    """See `permissions.Permissions`."""
+
+    users: Users
+
+    def begin(self, connection: ConnectionT_contra) -> RaftException | None: ...
+    def become(self, connection: ConnectionT_contra, user: User) -> None: ...
+    def identify(
+        self, connection: ConnectionT_contra, words: list[str], answer: Callable[[], object]
+    ) -> object: ...
+    def signed(
+        self, connection: ConnectionT_contra, command: BoundCommand, words: list[str]
+    ) -> tuple[BoundCommand, list[str]]: ...
+
+
+class WatchKeeper(Protocol[ConnectionT]):
+    """See `watches.ClientWatches`."""
+
+    by_client: dict[ConnectionT, WatchEntry]
+
+    def watch(self, client: ConnectionT, keys: list[str]) -> None: ...
+    def leave(self, client: ConnectionT) -> WatchEntry | None: ...
+    def propose(self, transaction: Any, watched: WatchEntry | None) -> Watch: ...
+    def forget(self, watch: Watch) -> None: ...
