@@ -167,6 +167,14 @@ class Gate:
         self.pauses_all = False  # CLIENT PAUSE holds reads as well as writes
         self.holds_handlers = False  # their writes wait, whoever sends them; see `relay.farewell`
 
+    def close(self, error: RaftException) -> None:
+        """Refuse the commands that need the cluster with this error, until `reopen`."""
+        self.closed = error
+
+    def reopen(self) -> None:
+        """Undo `close`."""
+        self.closed = None
+
     def admit(self, caller: Caller, command: Signature | None, words: Any) -> Verdict:
         """Return None if the command may run now, WAIT, or the error that refuses it.
 

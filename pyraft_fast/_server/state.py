@@ -41,6 +41,10 @@ class ShardState:
         """Whether no more commands are taken."""
         return self.is_stopping or not self.is_sound()
 
+    def begin_stop(self) -> None:
+        """Take no more commands, because the node shuts down."""
+        self.is_stopping = True
+
     def fail(self, text: str, status: int) -> None:
         """Stop the node with an error. Only the first call counts."""
         if self.has_failed:

@@ -216,7 +216,7 @@ class InProcessReplica(NodeService):
     def abort(self) -> None:
         """Stop at once, and fail all pending calls."""
         shard, error = self.shard, ClusterDown(f"node {self.number} was restarted")
-        self.state.is_stopping = True
+        self.state.begin_stop()
         self.timers.lead(False)
         shard.expiry.lead(False)
         self.node.machines.feed.end()

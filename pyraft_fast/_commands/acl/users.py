@@ -78,6 +78,13 @@ class Users:
         self.propose: Callable[[list[Any]], Future] = self._apply_now
         self.catch_up: Callable[[], Future] = _at_once
 
+    def attach_log(
+        self, *, propose: Callable[[list[Any]], Future], catch_up: Callable[[], Future]
+    ) -> None:
+        """Send all further changes through a node's log."""
+        self.propose = propose
+        self.catch_up = catch_up
+
     # In the log
 
     @property

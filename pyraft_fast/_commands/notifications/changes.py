@@ -42,6 +42,11 @@ class KeyObservers:
         channels.on_events = self.switched
         self._is_noting = False
 
+    def attach_node(self, *, tracking: Any, share: Callable[[dict[str, str]], Any]) -> None:
+        """Take a running node's table of client caches, and its way to share settings."""
+        self.tracking = tracking
+        self.share = share
+
     def switched(self) -> None:
         """Rewrap the handlers after the first observer came or the last one left."""
         self.has_subscribers = self.events.has_subscribers

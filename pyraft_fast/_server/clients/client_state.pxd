@@ -8,6 +8,9 @@ cdef class InputBuffer:
     cdef public bint has_more, is_held, is_reading, has_ended
 
     cpdef bint has_commands(self) except -1
+    cdef list parse(self, Py_ssize_t count_max)
+    cdef put_back(self, list commands)
+    cdef list pop_held(self)
 
 
 cdef class ClientInfo:

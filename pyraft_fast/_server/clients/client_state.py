@@ -36,6 +36,43 @@ class InputBuffer:
             size += sum(map(len, command))
         return size + self.parser.pending + words * WORD_BYTES
 
+    def parse(self, count_max: int) -> list[list[str]]:
+        """Take up to so many commands from the parser. Raises ProtocolError."""
+        if count_max <= 0:
+            self.has_more = True
+            return []
+        commands = self.parser.take(count_max)
+        self.has_more = len(commands) == count_max
+        return commands
+
+    def put_back(self, commands: list[list[str]]) -> None:
+        """Keep parsed commands that have to wait, until `pop_held`."""
+        self.held = commands
+
+    def pop_held(self) -> list[list[str]]:
+        """Remove and return the commands that had to wait."""
+        commands = self.held
+        self.held = []
+        return commands
+
+    def end_hold(self) -> None:
+        """Note that the next command goes to the gate again."""
+        self.is_held = False
+
+    def postpone(self) -> None:
+        """Leave the new bytes in the parser for later."""
+        self.has_more = True
+
+    def discard(self, size: int) -> None:
+        """Drop all unparsed input, of which `size` bytes are new."""
+        self.discard_bytes = max(self.discard_bytes - size, 0)
+        self.has_more = False
+        self.parser = Parser()
+
+    def end(self) -> None:
+        """Note that the client sends no more."""
+        self.has_ended = True
+
     def drop_commands(self) -> None:
         """Dispatch none of the commands that have arrived."""
         self.held = []

@@ -51,6 +51,7 @@ cdef class Connection(Origin):
     cdef int _fd
     cdef bint _may_be_queued
 
+    cdef count_input(self, Py_ssize_t size)
     @cython.locals(full=bint, want=bint)
     cdef _update_reading(self)
     @cython.locals(is_plain=bint)

@@ -223,6 +223,14 @@ class Connection(Origin):
 
     # Commands
 
+    def count_input(self, size: int) -> None:
+        """Account for `size` new bytes. Unless a command is held, they begin a new request."""
+        self.front.stats.bytes_in += size
+        self.input.unanswered_bytes = self.input.unanswered_bytes + size if self.waiting else size
+        self.info.seen = self.front.clock
+        if not self.input.is_held:
+            self.caller.deadline = 0.0
+
     def hold(self) -> None:
         """Take the current command to the gate again later."""
         self.input.is_held = True
@@ -296,6 +304,16 @@ class Connection(Origin):
             self.enter(NOWHERE)
 
     # Answers
+
+    def pause_writing(self) -> None:
+        """Produce no more answers until the client has read some."""
+        self.writing_paused = True
+
+    def resume_writing(self) -> None:
+        """Go on after `pause_writing`. The pause does not count toward any time limit."""
+        self.writing_paused = False
+        self.counts_from = self.front.loop.time()
+        self.settle()
 
     def deliver(self, value: object, source: object) -> None:
         self.answered += 1
@@ -528,6 +546,15 @@ class Connection(Origin):
             if self.transport is not None and self.input.is_reading:
                 self.input.is_reading = False
                 self.transport.pause_reading()
+
+    def close_after_input(self, discard_bytes: int = 0) -> None:
+        """Like `close`, but keep reading, so that a client which is still sending gets its error.
+
+        The socket stays open while output is paused, and for at least `discard_bytes` more input.
+        """
+        self.closing = True
+        self.input.drop_commands()
+        self.input.discard_bytes = discard_bytes
 
     def close_now(self) -> None:
         """Write the answers that exist, and close without waiting for any others."""

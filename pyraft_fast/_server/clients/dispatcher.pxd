@@ -28,7 +28,7 @@ cdef class Dispatcher:
     cpdef data_received(self, bytes data)
     @cython.locals(front=Front, was_last=bint, sends=bint, asks=bint)
     cdef _receive(self, bytes data)
-    @cython.locals(client=Connection, front=Front)
+    @cython.locals(client=Connection)
     cpdef handle_input(self, Py_ssize_t size)
     @cython.locals(client=Connection, had_output=bint)
     cpdef pump(self)

@@ -13,7 +13,6 @@ from pyraft_fast._calling.packed_calls import unpack_call
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._commands.words import Words
-from pyraft_fast._native._resp import Parser
 from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
 from pyraft_fast._server.clients import monitor, subscriptions, transactions
 from pyraft_fast._server.clients.connection import Connection
@@ -42,7 +41,7 @@ class Dispatcher:
 
     def connection_made(self, transport: Transport) -> None:
         with fatal_errors():
-            self.connection.attach(transport, self.pump)
+            self.connection.attach(transport, dispatch=self.pump)
 
     def connection_lost(self, exc: Exception | None) -> None:
         with fatal_errors():
@@ -59,8 +58,7 @@ class Dispatcher:
     def _receive(self, data: bytes) -> None:
         self.input.parser.feed(data)
         front = self._front
-        was_last = front.last_heard == self.connection.id
-        front.last_heard = self.connection.id
+        was_last = front.hear(self.connection.id)
         if not was_last:
             self.handle_input(len(data))
             return
@@ -80,37 +78,29 @@ class Dispatcher:
 
         A client that waits for a key counts as gone, as in Redis: nothing may be taken for it.
         """
-        self.input.has_ended = True
+        self.input.end()
         with fatal_errors():
             self.connection.flush()
         return True
 
     def pause_writing(self) -> None:
-        self.connection.writing_paused = True
+        self.connection.pause_writing()
 
     def resume_writing(self) -> None:
-        self.connection.writing_paused = False
-        self.connection.counts_from = self._front.loop.time()
         with fatal_errors():
-            self.connection.settle()
+            self.connection.resume_writing()
 
     # Commands
 
     def handle_input(self, size: int) -> None:
         """Process `size` new bytes in the parser."""
         client = self.connection
-        front = self._front
-        front.stats.bytes_in += size
-        self.input.unanswered_bytes = self.input.unanswered_bytes + size if client.waiting else size
-        client.info.seen = front.clock
-        if not self.input.is_held:
-            client.caller.deadline = 0.0
+        client.count_input(size)
         if client.writing_paused or client.blocked or client.closing:
-            self.input.discard_bytes = max(self.input.discard_bytes - size, 0)
-            self._limit_input()
+            self._limit_input(size)
         self.pump()
 
-    def _limit_input(self) -> None:
+    def _limit_input(self, size: int) -> None:
         """Refuse a client that sends too much ahead, and discard its input until it reads that."""
         client = self.connection
         bytes_max = min(bounds.input_bytes_max, self._front.limits.input_bytes_max)
@@ -119,15 +109,15 @@ class Dispatcher:
                 f"more than {bytes_max:,} bytes of commands are waiting; this command "
                 "and all after it were not executed: read the answers, or send shorter pipelines"
             )
-            self.input.held = []
-            client.closing = True
+            client.close_after_input()
             if client.parked is None:
                 client.reply(error)
             else:
                 client.parked.dismiss(error)
-        self.input.has_more = not client.closing
         if client.closing:
-            self.input.parser = Parser()
+            self.input.discard(size)
+        else:
+            self.input.postpone()
 
     def pump(self) -> None:
         """Dispatch what has arrived, as far as it may be, and write the answers."""
@@ -154,9 +144,7 @@ class Dispatcher:
         size = self.input.parser.refused_bytes
         if 0 < size <= bounds.input_bytes_max:
             client.reply(ProtocolError(f"{error}; {self._front.limits.size_advice()}"))
-            client.closing = True
-            self.input.drop_commands()
-            self.input.discard_bytes = size + len(b"\r\n") - self.input.parser.pending
+            client.close_after_input(size + len(b"\r\n") - self.input.parser.pending)
         else:
             client.reply(error)
             client.close()
@@ -164,17 +152,14 @@ class Dispatcher:
     def _dispatch(self) -> None:
         client = self.connection
         was_held = self.input.is_held
-        self.input.is_held = False
+        if was_held:
+            self.input.end_hold()
         throttled_at = self._throttled_at
         self._throttled_at = 0.0
         while True:
-            commands = self.input.held
-            if commands:
-                self.input.held = []
-            else:
-                commands = self._pull()
-                if not commands:
-                    return
+            commands = self.input.pop_held() if self.input.held else self._pull()
+            if not commands:
+                return
             taken = self.run(commands)
             if (
                 was_held
@@ -187,7 +172,7 @@ class Dispatcher:
             if client.closing:
                 return
             if taken < len(commands):
-                self.input.held = commands[taken:]
+                self.input.put_back(commands[taken:])
             if client.blocked or self.input.is_held or self._front.proposer.flow.is_full:
                 return
             if self._throttled_at:
@@ -214,12 +199,7 @@ class Dispatcher:
         """Parse the next commands, up to the pipeline limit."""
         client = self.connection
         available = bounds.pipeline_commands_max - client.waiting - client.late.size
-        if available <= 0:
-            self.input.has_more = True
-            return []
-        available = min(available, TAKE_MAX)
-        commands = self.input.parser.take(available)
-        self.input.has_more = len(commands) == available
+        commands = self.input.parse(min(available, TAKE_MAX))
         if self._front.translate is not None:
             self._front.translate(commands)
         return commands
@@ -296,7 +276,7 @@ class Dispatcher:
             )
             if is_full or client.closing or client.blocked:
                 break
-        front.stats.commands += taken
+        front.stats.count_commands(taken)
         reader.run_joined(client, group)
         return taken
 
@@ -363,11 +343,10 @@ class Dispatcher:
         error = transactions.refused(client, command, error)
         if client.dispatch_table is not self._front.dispatch_table:
             client.dispatch_table.advance(words[0].lower())
-        (
-            self._front.dispatch_table.unknown
-            if command is None
-            else command.whole.stats_for(words)
-        ).refuse(error)
+        if command is None:
+            self._front.dispatch_table.unknown.refuse(error)
+        else:
+            command.whole.stats_for(words).refuse(error)
         client.reply(error)
 
     def _read(

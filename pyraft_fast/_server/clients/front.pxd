@@ -1,9 +1,12 @@
+cimport cython
+
 from pyraft_fast._server.reads.reader cimport Reader
 from pyraft_fast._server.reads.queue cimport ReadQueue
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._commands.gate cimport Gate
 
 
+@cython.final
 cdef class Stats:
     cdef public long long commands
     cdef public long long bytes_in
@@ -14,6 +17,8 @@ cdef class Stats:
     cdef public object per_second
     cdef object _seen
 
+    cpdef count_commands(self, long long count)
+
 
 cdef class Front:
     cdef public object loop
@@ -21,7 +26,7 @@ cdef class Front:
     cdef public object dispatch_table
     cdef public Reader reader
     cdef public ReadQueue read_queue
-    cdef public long long last_heard
+    cdef long long _last_heard
     cdef public object host
     cdef public Gate gate
     cdef public Proposer proposer
@@ -42,3 +47,6 @@ cdef class Front:
     cdef public object clock
     cdef public object _ids
     cdef public object members
+
+    @cython.locals(was_last=bint)
+    cdef bint hear(self, long long sender_id) noexcept

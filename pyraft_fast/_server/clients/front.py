@@ -42,6 +42,9 @@ class Stats:
         self.per_second = 0
         self._seen = (0.0, 0)
 
+    def count_commands(self, count: int) -> None:
+        self.commands += count
+
     def count_eviction(self) -> None:
         self.evicted += 1
 
@@ -93,7 +96,7 @@ class Front:
         self.is_cut_off = False  # for so long that waiting clients were disconnected
         self.clock = loop.time()  # advances once a second
         self._ids = last_id
-        self.last_heard = 0  # the id of the client whose input came last
+        self._last_heard = 0
         self.clients_max = CLIENTS_MAX
         self.limits = BufferLimits(loop)
         self.subscriber_bytes_max = SUBSCRIBER_BYTES_MAX
@@ -125,6 +128,12 @@ class Front:
         self._ids += 1
         self.clients[self._ids] = client
         return self._ids
+
+    def hear(self, sender_id: int) -> bool:
+        """Note that a sender's input has arrived. Returns whether it also sent the input before."""
+        was_last = self._last_heard == sender_id
+        self._last_heard = sender_id
+        return was_last
 
     def count_refusal(self) -> None:
         """Count a client that came when the node was full, and warn of the first one."""
@@ -162,6 +171,14 @@ class Front:
         ]
         for sender in senders:
             sender.lapse(error)
+
+    def mark_cut_off(self) -> None:
+        """Count the node as away, because it has long been without a majority."""
+        self.is_cut_off = True
+
+    def mark_connected(self) -> None:
+        """Undo `mark_cut_off`."""
+        self.is_cut_off = False
 
     def is_stopping(self) -> bool:
         """Whether the node refuses commands because it shuts down."""

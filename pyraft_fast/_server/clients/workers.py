@@ -164,7 +164,7 @@ class WorkerConnection(Origin):
             return
         front = self._front
         # If no other sender was heard in between, none is likely to share the batch or the round.
-        is_alone, front.last_heard = front.last_heard == -self.fd, -self.fd
+        is_alone = front.hear(-self.fd)  # the ids of clients are positive
         sends = is_alone and not front.proposer.is_delegated and front.proposer.take_turn()
         asks = is_alone and front.read_queue.take_turn()
         try:

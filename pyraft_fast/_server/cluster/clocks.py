@@ -64,7 +64,6 @@ class Clocks:
         self.is_settled = False
         self.shift_ms: int | None = None  # of this host, as consensus last said
         self.voters = 1
-        self.is_replaying = False  # the shift in this node's data may be an old one
         self._leads = False
         self._is_sure = True
         self._since = 0.0  # when this node began to lead
@@ -113,8 +112,11 @@ class Clocks:
             self.is_settled = True
             self._on_settled()
 
-    def update_status(self, status: dict[str, Any]) -> None:
-        """Read the clock from a status of consensus. Called about every second."""
+    def update_status(self, status: dict[str, Any], *, is_replaying: bool = False) -> None:
+        """Read the clock from a status of consensus. Called about every second.
+
+        During a replay no clock is blamed, because the shift in the data may be an old one.
+        """
         if "clock_ms" not in status:
             return
         before, self.shift_ms = self.shift_ms, status["clock_shift_ms"]
@@ -125,7 +127,7 @@ class Clocks:
         if not self._follows_wall:
             if self._leads:
                 self._judge()
-            if self._loop.time() >= self._stale_until and not self.is_replaying:
+            if self._loop.time() >= self._stale_until and not is_replaying:
                 self._warn_about_skew()
 
     def _judge(self) -> None:

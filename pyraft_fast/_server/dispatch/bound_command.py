@@ -12,6 +12,7 @@ from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import DigestedCommand
@@ -127,3 +128,12 @@ class BoundCommand(Signature):
         failure = failure_of_handler(self.name, error, has_changes)
         self.stats.fail(failure)
         return failure
+
+
+def system_write(name: str, refusal: RaftException | None) -> BoundCommand:
+    """A command for proposing one of the node's own entries. The applier finds its handler."""
+    command = BoundCommand(name, fail, 1, UNLIMITED, {})
+    command.write = True
+    command.target = SYSTEM_TARGET
+    command.refusal = refusal
+    return command

@@ -106,6 +106,10 @@ class DispatchTable:
         for worker_offset in host.worker_map:
             self._watch(worker_offset)
 
+    def attach_waits(self, waits: Any) -> None:
+        """Hand blocking commands to the front's `Waits`, which is built after this table."""
+        self.waits = waits
+
     def select(self, word: str) -> int:
         """Return the target of database `word`. Raises RaftException if it is unavailable."""
         return target_of(self._host.store.databases.find(word))

@@ -30,7 +30,7 @@ from pyraft_fast._server.clients.waiters import Waits
 from pyraft_fast._server.clients.watches import ClientWatches
 from pyraft_fast._server.clients.workers import WorkerConnection
 from pyraft_fast._server.cluster.roles import REMOVED
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, fail
+from pyraft_fast._server.dispatch.bound_command import system_write
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import Members
@@ -78,17 +78,16 @@ class NodeService:
         self.settings = settings
         self.loop = loop
         self.system = system
-        commands = connection_commands.COMMANDS
         shard = self.shard = Shard(
             host,
             settings,
             callbacks,
             loop,
-            spawn,
-            commands,
-            self,
-            system,
-            system.make_snapshot_writer,
+            spawn=spawn,
+            about_connections=connection_commands.COMMANDS,
+            owner=self,
+            system=system,
+            make_snapshot_writer=system.make_snapshot_writer,
         )
         self.state = shard.state
         self.link = shard.link
@@ -112,13 +111,14 @@ class NodeService:
             host,
             loop,
             shard.versions.machines,
-            lambda words, answer: self.call(Call(words, 0, answer)),
-            shard.clocks.now_ms,
+            submit=lambda words, answer: self.call(Call(words, 0, answer)),
+            log_time_ms=shard.clocks.now_ms,
         )
         self.startup_access = StartupAccess(
             host, loop, settings.folder, system.disk, shard, self.readiness
         )
-        self.waits = shard.dispatch_table.waits = Waits(loop, front)
+        self.waits = Waits(loop, front)
+        shard.dispatch_table.attach_waits(self.waits)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
         self._watching = ClientWatches(front, shard)
@@ -128,17 +128,15 @@ class NodeService:
         )
         self.grouping = GroupReplica(self)
         store = host.store
-        users = store.databases.users
-        channels = store.channels
-        changes = store.changes
-        users.propose = self.grouping.share
-        users.catch_up = shard.reader.catch_up
-        channels.broadcaster = Fanout(front, shard.applier)
-        changes.tracking = TrackingTable(front, shard.applier, changes.switched)
-        changes.share = self._share
-        self.switching = SentinelEvents(channels, host.nid, settings.sentinel_name)
+        store.databases.users.attach_log(
+            propose=self.grouping.share, catch_up=shard.reader.catch_up
+        )
+        store.channels.broadcaster = Fanout(front, shard.applier)
+        tracking = TrackingTable(front, shard.applier, switched=store.changes.switched)
+        store.changes.attach_node(tracking=tracking, share=self._share)
+        self.switching = SentinelEvents(store.channels, host.nid, settings.sentinel_name)
         self._is_removed = False
-        self._outage = Outage(host, settings, self._send_away)
+        self._outage = Outage(host, settings, send_away=self._send_away)
         self.status: dict[str, Any] = {}
         self.born = system.monotonic()
         self.stopped = Future(("stop",))
@@ -188,7 +186,7 @@ class NodeService:
         self.front.limit_clients(self.settings)
         self.host.store.changes.choose_events(self.settings.notify_events)
         self.shard.memory.check()
-        self.saving.check_at_bytes = 0
+        self.saving.check_soon()
 
     # Called by the shard
 
@@ -210,7 +208,11 @@ class NodeService:
             if self.worker_port is not None:
                 listener, admits = self.worker_port
                 connect = partial(
-                    WorkerConnection, self.front, self.call, self.shard.settle, admits
+                    WorkerConnection,
+                    self.front,
+                    submit=self.call,
+                    settle=self.shard.settle,
+                    admits=admits,
                 )
                 self.ports.add(self.system.make_client_port(self.loop, listener, connect))
             self.state.started.set(True)
@@ -254,14 +256,14 @@ class NodeService:
 
     def _check_outage(self) -> None:
         if self.shard.role.serving:
-            self.front.is_cut_off = False
+            self.front.mark_connected()
         if not (self._is_removed or self.state.is_stopping):
             peers = self.status.get("peers", [])
             self._outage.check(self.shard.role.serving, self.loop.time(), peers)
 
     def _send_away(self) -> None:
         """The node is cut off, so clients that wait for others' writes should try another one."""
-        self.front.is_cut_off = True
+        self.front.mark_cut_off()
         reason = "this node cannot reach a majority"
         error = ClusterDown(f"{reason}; the command was not executed, ask another node")
         if count := self.waits.dismiss_clients(error):
@@ -280,11 +282,14 @@ class NodeService:
         is_applied = shard.applier.incarnation in shard.applier.members.removed
         self._is_removed = not self._is_removed
         if not self._is_removed:
-            self.front.gate.closed = refusal() if self.state.is_stopping else None
+            if self.state.is_stopping:
+                self.front.gate.close(refusal())
+            else:
+                self.front.gate.reopen()
             return
         error = ClusterDown(f"{out}; the command was not executed, ask another node")
         sent: RaftException = Uncertain(f"{out}; the write may have happened before")
-        self.front.gate.closed = error
+        self.front.gate.close(error)
         shard.proposer.drop_session(error if is_applied else sent)
         shard.refuse_unsent(error)
         shard.settle()  # attempts that were in flight get their own errors first
@@ -294,7 +299,7 @@ class NodeService:
     def entries_skipped(self) -> None:
         if not self.state.started.done():
             self.loop.call_later(QUIET_LOAD_SECONDS, self._open_while_loading)
-        self.grouping.loads += 1
+        self.grouping.count_load()
         close_all(self.host, "this node loads a snapshot and skips the messages before it")
 
     def resume(self) -> None:
@@ -330,7 +335,7 @@ class NodeService:
         if self.state.is_ending():
             call.finish(refusal())
         else:
-            self.front.stats.commands += 1
+            self.front.stats.count_commands(1)
             if self.front.monitors:
                 show_own_call(self.front, call.words)
             self.front.calls.submit(call)
@@ -339,17 +344,14 @@ class NodeService:
         """Try to propose a write without the serving thread. Any thread may call this."""
         if self.waits.posted or not self.front.calls.send_direct(call, self.system.monotonic()):
             return False
-        self.front.stats.commands += 1
+        self.front.stats.count_commands(1)
         self._arm.from_any_thread()  # a sweep that begins after this sees the batch
         return True
 
     def propose(self, words: Words) -> Future:
         """Propose a system command."""
         call = Call(words, SYSTEM_TARGET, Future(words))
-        command = BoundCommand(words[0], fail, 1, UNLIMITED, {})
-        command.write = True
-        command.target = SYSTEM_TARGET
-        command.refusal = self.front.gate.unavailable()
+        command = system_write(words[0], refusal=self.front.gate.unavailable())
         self.front.calls.resume(call, command)
         return call.future
 
@@ -382,8 +384,7 @@ class NodeService:
     def _status_received(self, status: dict[str, Any]) -> None:
         self.status = status
         self.readiness.second_passed(status)
-        self.shard.clocks.is_replaying = self.readiness.is_replaying
-        self.shard.clocks.update_status(status)
+        self.shard.clocks.update_status(status, is_replaying=self.readiness.is_replaying)
         self.switching.update_members(self.shard.applier.members.members)
         self.shard.events.peers_reported(status.get("peers", []))
         self.switching.update_status(status.get("peers", []))
@@ -391,7 +392,7 @@ class NodeService:
     def stop(self, seconds: float) -> None:
         """Shut down within about `seconds`, then set `stopped`. See `shutdown`."""
         if not self.state.is_stopping:
-            self.state.is_stopping = True
+            self.state.begin_stop()
             self.startup_access.save()
             self.all_stop = self.all_stop or is_stopping_all()
             self._stop = ShutdownSequence(self, self.ports)

@@ -119,7 +119,7 @@ class Housekeeping:
         if parts.state.is_whole():
             parts.outcomes.tick(parts.applier.index, parts.applier.term)
         parts.memory.second_passed()
-        parts.saving.check_at_bytes = 0  # the settings may have changed
+        parts.saving.check_soon()  # the settings may have changed
         if is_under_dev() and parts.saving.replay_needs_program:
             # Such a node often hangs or is killed, and then starts with edited handlers.
             parts.saving.write_if_cheap()

@@ -29,6 +29,10 @@ class Replica(ABC):
         self.is_stopped = False
         self._tasks: dict[asyncio.Task[Any], None] = {}
 
+    def count_load(self) -> None:
+        """Note that a snapshot begins to replace the data."""
+        self.loads += 1
+
     @property
     @abstractmethod
     def is_current(self) -> bool:

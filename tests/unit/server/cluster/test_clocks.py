@@ -111,9 +111,8 @@ def test_one_wrong_clock_of_three_is_named_and_nothing_else() -> None:
 
 def test_no_clock_is_blamed_while_the_log_is_replayed() -> None:
     leader = Leader({"2": HOUR, "3": 0})
-    leader.clocks.is_replaying = True
     leader.loop.now += WARN_SECONDS
-    leader.clocks.update_status(leader.status)
+    leader.clocks.update_status(leader.status, is_replaying=True)
     assert not leader.warned
 
 
