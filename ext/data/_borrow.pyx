@@ -20,8 +20,9 @@ from decimal import Decimal
 from enum import Enum
 from uuid import UUID
 
+include "reference_counts.pxi"
+
 cdef extern from "Python.h":
-    Py_ssize_t Py_REFCNT(PyObject *)
     PyTypeObject *Py_TYPE(PyObject *)
     bint PyDict_Check(PyObject *)
     Py_ssize_t PyTuple_GET_SIZE(PyObject *)
@@ -188,5 +189,5 @@ cdef int visit_parts(PyObject *one, Listing *listing, visitproc each) except -1:
     if differs:
         return differs
     # Python shares small integers, so equal counts are the same object.
-    count = <object>Py_REFCNT(one)
+    count = <object>refs_of(one)
     return note(listing, <PyObject *>count)

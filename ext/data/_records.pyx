@@ -10,8 +10,9 @@ from cpython.object cimport (
 from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
 
+include "reference_counts.pxi"
+
 cdef extern from "Python.h":
-    Py_ssize_t Py_REFCNT(PyObject *)
     PyTypeObject *Py_TYPE(PyObject *)
     object PyType_GenericAlloc(PyTypeObject *, Py_ssize_t)
     int PyObject_GenericSetDict(object, object, void *) except -1
@@ -71,16 +72,19 @@ def new_object_with(cls, dict fields not None, /):
 
 @cython.final
 cdef class ModelMaker:
-    """Makes the instances of a pydantic model, which has fields with these names."""
+    """Makes the instances of a pydantic model, which has fields with these names.
+
+    `slots` names the attributes for the set fields, the extra ones and the private ones.
+    """
 
     cdef type cls
     cdef object names, given, extra, private
 
-    def __init__(self, cls, names):
+    def __init__(self, cls, names, slots):
         self.cls, self.names = <type>cls, frozenset(names)
         self.given, self.extra, self.private = [
             next(vars(base)[name] for base in cls.__mro__[::-1] if name in vars(base))
-            for name in ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
+            for name in slots
         ]
         if not all(hasattr(slot, "__set__") for slot in (self.given, self.extra, self.private)):
             raise TypeError(f"{cls.__name__} lacks the slots of a model")
@@ -116,6 +120,6 @@ cdef int find_shared(PyObject *one, void *records) noexcept:
             has_parts |= PyTuple_GET_ITEM(<object>records, at) == <PyObject *>kind
     if not has_parts:
         return 0
-    if Py_REFCNT(one) > 1 or not kind.tp_flags & Py_TPFLAGS_HAVE_GC:
+    if refs_of(one) > 1 or not kind.tp_flags & Py_TPFLAGS_HAVE_GC:
         return 1
     return kind != &PySet_Type and kind.tp_traverse(one, <visitproc>find_shared, records)

@@ -22,8 +22,9 @@ from enum import Enum
 from types import FunctionType, ModuleType
 from uuid import UUID
 
+include "reference_counts.pxi"
+
 cdef extern from "Python.h":
-    Py_ssize_t Py_REFCNT(PyObject *)
     PyTypeObject *Py_TYPE(PyObject *)
     bint PyDict_Check(PyObject *)
     PyObject *PyObject_GenericGetAttr(PyObject *, PyObject *)
@@ -221,13 +222,13 @@ cdef class Watched:
         cdef Py_ssize_t at
         cdef PyObject *attributes
         cdef PyObject *value = <PyObject *>self.value
-        if Py_REFCNT(value) > OWN_REFERENCES + self.is_remembered or self.is_too_deep:
+        if refs_of(value) > OWN_REFERENCES + self.is_remembered or self.is_too_deep:
             return True
         for at in range(self.size):
-            if self.probes[at].owner != value and Py_REFCNT(self.probes[at].owner) > OWN_REFERENCES:
+            if self.probes[at].owner != value and refs_of(self.probes[at].owner) > OWN_REFERENCES:
                 return True
             attributes = attributes_of(self.probes[at].owner)  # it may have kept `vars(order)`
-            if attributes != NULL and Py_REFCNT(attributes) > 1:
+            if attributes != NULL and refs_of(attributes) > 1:
                 if not is_among_parts(attributes, &self.probes[at]):  # or it has its own probe
                     return True
         return False

@@ -8,11 +8,7 @@
 #
 # Whether the command failed counts too. Its reply and the text of its error do not.
 
-cdef extern from "recursion_depth.h":
-    ctypedef struct depth_t:
-        pass
-    depth_t depth_reset() noexcept
-    void depth_restore(depth_t depth) noexcept
+include "_keyspace_depth.pxi"
 
 cdef enum:  # what a checked command runs
     RUNS_MACHINE = 1

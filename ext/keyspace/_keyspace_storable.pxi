@@ -6,7 +6,6 @@
 cdef extern from "Python.h":
     PyTypeObject PyUnicode_Type, PyLong_Type, PyFloat_Type, PyBytes_Type
     PyTypeObject PyDict_Type, PyList_Type, PyTuple_Type
-    Py_ssize_t refs_of "Py_REFCNT"(PyObject* value)
     PyTypeObject* kind_of "Py_TYPE"(PyObject* value)
     int Py_EnterRecursiveCall(const char* where) except * # any value but 0 is an error
     void Py_LeaveRecursiveCall()
@@ -16,6 +15,7 @@ cdef extern from "escaped_utf8.h":
     bint escaped_round_trips(object text)
 
 include "collector.pxi"
+include "reference_counts.pxi"
 
 cdef enum:  # what a value is
     WRONG  # cannot be stored

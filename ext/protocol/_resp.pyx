@@ -86,6 +86,19 @@ cdef extern from "resp_bytes.h":
         const char** at, const char* end, char* out, Py_ssize_t* size
     ) noexcept
 
+
+cdef check_layouts():
+    """resp_bytes.h grows lists and bytearrays through their fields. Python must see the result."""
+    cdef bytearray array = bytearray()
+    cdef list words = resp_new_list(1)
+    for _ in range(2):  # each grows once within its memory, and once beyond it
+        memcpy(resp_extend(array, 2), b"ab", 2)
+        resp_append(<PyObject*> words, resp_word_pointer(b"ab", 2))
+    if array != b"abab" or words != ["ab", "ab"]:
+        raise ImportError("pyraft-fast cannot fill lists and bytearrays; use a supported CPython")
+
+
+check_layouts()
 resp_fill_small()
 
 include "_resp_inbox.pxi"

@@ -6,8 +6,6 @@ Each command has an ordinary signature, so frameworks can inspect it. For exampl
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 import os
 import sys
 import threading
@@ -16,6 +14,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
+from pyraft_fast._asyncio_internals import mark_coroutine_function
 from pyraft_fast._calling import blocked_threads
 from pyraft_fast._commands.machine_call import PROGRAM, machine_call, with_words
 from pyraft_fast._limits import CALLS_MAX
@@ -99,15 +98,7 @@ def _call(
     call.__name__ = method.function.__name__
     call.__doc__ = method.function.__doc__
     call.__signature__ = method.signature  # type: ignore[attr-defined]
-    return _awaited(call)
-
-
-def _awaited(call: Callable[..., Answer[Any]]) -> Callable[..., Answer[Any]]:
-    """Mark a function as a coroutine function, so that frameworks await its result."""
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(call)
-    else:
-        call._is_coroutine = asyncio.coroutines._is_coroutine  # type: ignore[attr-defined]
+    mark_coroutine_function(call)
     return call
 
 

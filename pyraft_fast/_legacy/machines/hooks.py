@@ -16,6 +16,7 @@ from uuid import UUID
 from pyraft_fast._native._records import new_object
 from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.notices import warn_underived
+from pyraft_fast.machines._values.pydantic_internals import PRIVATE
 
 # As in `deepcopy`: the copies by the ids of their originals, and the originals under its own id.
 Memo: TypeAlias = dict[int, Any]
@@ -36,8 +37,8 @@ class CopyingModel(Model):
             derived.model_post_init(None)
         except Exception as error:
             warn_underived(self.cls, error)
-        private = point_back(derived.__pydantic_private__, memo, self.cls.__module__)
-        object.__setattr__(model, "__pydantic_private__", private)
+        private = point_back(getattr(derived, PRIVATE), memo, self.cls.__module__)
+        object.__setattr__(model, PRIVATE, private)
 
 
 def rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, Any]) -> Any:

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin
 
 from msgspec import UNSET, ValidationError
 
-from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values import models, pydantic_internals
 from pyraft_fast.machines._values.hints import underlying
 from pyraft_fast.machines._values.limits import RULES, Limit
 from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
@@ -124,7 +124,7 @@ def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
 
 def is_converted(cls: Any, name: str, info: Any) -> bool:
     """Whether a field's value is a validator's result, which its limits need not hold for."""
-    validators = cls.__pydantic_decorators__.field_validators.values()
+    validators = pydantic_internals.decorators_of(cls).field_validators.values()
     is_named = any({name, "*"} & {*validator.info.fields} for validator in validators)
     return is_named or any(type(note).__name__.endswith("Validator") for note in info.metadata)
 

@@ -21,7 +21,7 @@ from uuid import UUID
 
 from msgspec import UNSET
 
-from pyraft_fast.machines._values import leaves, models, records
+from pyraft_fast.machines._values import leaves, models, pydantic_internals, records
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.table import Table
@@ -30,7 +30,13 @@ ATOMS: Final = frozenset({str, int, float, bool, bytes, Decimal, UUID, type(None
 SEQUENCES: Final = (list, tuple, deque)
 ABSENT: Final = object()
 # What Python and pydantic keep in an instance for themselves.
-BOOKKEEPING: Final = ("__dict__", "__weakref__", "__orig_class__", "__pydantic_", "_attrs_")
+BOOKKEEPING: Final = (
+    "__dict__",
+    "__weakref__",
+    "__orig_class__",
+    pydantic_internals.PREFIX,
+    "_attrs_",
+)
 
 # The class and the name of the innermost field around a part, if there is one.
 Owner: TypeAlias = tuple[type, str] | None

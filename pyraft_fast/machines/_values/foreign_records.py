@@ -13,7 +13,7 @@ from typing import Any
 
 from msgspec import DecodeError
 
-from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values import models, pydantic_internals
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.plain import from_json
 from pyraft_fast.machines._values.purpose import Purpose
@@ -37,7 +37,7 @@ def find_records(
     data: Any, written: Any, value: Any, has_typed_dicts: bool
 ) -> Iterator[tuple[ForeignRecord, Any, Any]]:
     """Yield the codec, data and object of each record, outermost first."""
-    while models.is_root(type(value)):
+    while pydantic_internals.is_root(type(value)):
         value = value.root
     if type(data) is str and type(written) in (dict, list):  # an argument may come as JSON
         with contextlib.suppress(DecodeError):

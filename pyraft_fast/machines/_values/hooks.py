@@ -26,7 +26,7 @@ import msgspec
 from msgspec import UNSET
 
 from pyraft_fast._native._records import ModelMaker, new_object, new_object_with
-from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values import models, pydantic_internals
 from pyraft_fast.machines._values.equality import is_same
 from pyraft_fast.machines._values.notices import warn_underived
 from pyraft_fast.machines._values.records import (
@@ -48,7 +48,7 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     """A function that makes an instance with exactly the given fields, as `copy` would."""
     names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
     if models.is_model(cls):
-        return ModelMaker(cls, names).make
+        return ModelMaker(cls, names, pydantic_internals.SLOTS).make
     if issubclass(cls, Enum):
         return partial(_member_with, cls)
     if issubclass(cls, dict):

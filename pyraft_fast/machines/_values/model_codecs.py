@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines._values import hooks, models
+from pyraft_fast.machines._values import hooks, models, pydantic_internals
 from pyraft_fast.machines._values.codecs import (
     GIVEN,
     TAG,
@@ -21,6 +21,7 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import INNER_ARGUMENT, SHOW, Purpose
+from pyraft_fast.machines._values.pydantic_internals import EXTRA
 from pyraft_fast.machines._values.records import RecordField
 
 
@@ -34,7 +35,7 @@ class PydanticCodec(RecordCodec):
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
         if purpose.is_shown and models.has_own_output(type(value)):
             return models.output_of(value)
-        generic = getattr(self.cls, "__pydantic_generic_metadata__", {}).get("origin")
+        generic = pydantic_internals.generic_origin_of(self.cls)
         if type(value) is generic:
             return self.lower_fields(value, purpose)
         return super().lower_other(value, purpose)
@@ -57,7 +58,7 @@ class PydanticCodec(RecordCodec):
             for field, codec in self.fields:
                 if field.missing is not msgspec.UNSET and _is_needed(self.cls, field.name):
                     data.setdefault(field.name, plain(codec.lower(field.missing, SHOW)))
-        return models.validated(self.cls.__pydantic_validator__, data)
+        return models.validated(pydantic_internals.validator_of(self.cls), data)
 
 
 def _is_needed(cls: Any, name: str) -> bool:
@@ -122,13 +123,13 @@ class Model(PydanticCodec):
         if config.get("extra") == "allow":
             known = (*fields, *self.stored_names.values(), TAG, GIVEN)
             extras = {key: data[key] for key in data if key not in known}
-            object.__setattr__(model, "__pydantic_extra__", extras)
+            object.__setattr__(model, EXTRA, extras)
         if GIVEN in data:
             model.model_fields_set.clear()
             own = {stored: name for name, stored in self.stored_names.items()}
             given = msgspec.convert(data[GIVEN], list[str])
             model.model_fields_set.update(own.get(name, name) for name in given)
-        if self.cls.__pydantic_post_init__:
+        if pydantic_internals.has_post_init(self.cls):
             self.derive_private(model)
         return model
 

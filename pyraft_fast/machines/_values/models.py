@@ -15,13 +15,16 @@ from typing import Any, Final
 
 import msgspec
 
+from pyraft_fast.machines._values import pydantic_internals
+from pyraft_fast.machines._values.pydantic_internals import EXTRA, FIELDS_SET, PRIVATE, is_root
+
 BY_NAME_VERSION: Final = (2, 11)  # the first that can validate by field names in place of aliases
 # These classes only validate: their values have a standard type.
 STANDARD_TYPES: Final = {
     "AwareDatetime": datetime, "NaiveDatetime": datetime, "PastDatetime": datetime,
     "FutureDatetime": datetime, "PastDate": date, "FutureDate": date, "EmailStr": str,
 }  # fmt: skip
-OTHER_CONTENTS: Final = ("__pydantic_extra__", "__pydantic_fields_set__")  # besides its fields
+OTHER_CONTENTS: Final = (EXTRA, FIELDS_SET)  # besides its fields
 OUTPUT_KEYS: Final = (  # of a core schema
     "serialization",
     "serialization_exclude",
@@ -32,7 +35,7 @@ OUTPUT_KEYS: Final = (  # of a core schema
 
 def is_validated(cls: Any) -> bool:
     """Whether `cls` is a pydantic model or a pydantic dataclass."""
-    return isinstance(cls, type) and hasattr(cls, "__pydantic_validator__")
+    return isinstance(cls, type) and pydantic_internals.has_validator(cls)
 
 
 def is_model(cls: Any) -> bool:
@@ -104,7 +107,7 @@ def _shared_adapter(hint: Any, spelling: str) -> Any:
 def fields_of(cls: Any) -> dict[str, Any]:
     """pydantic's `FieldInfo` by field; empty for other classes. Raises NameError."""
     if not is_model(cls):
-        return getattr(cls, "__pydantic_fields__", {})
+        return pydantic_internals.dataclass_fields_of(cls)
     cls.model_rebuild()  # it may refer to a class that was defined after it
     return dict(cls.model_fields)
 
@@ -146,12 +149,12 @@ def has_only_fields(cls: Any) -> bool:
     """Whether the values of its fields' types make a complete model."""
     config = cls.model_config
     is_special = config.get("extra") == "allow" or config.get("use_enum_values")
-    return not (is_special or cls.__pydantic_post_init__)
+    return not (is_special or pydantic_internals.has_post_init(cls))
 
 
 def has_serializers(cls: Any) -> bool:
     """Whether a model has methods that write it or its fields."""
-    decorators = cls.__pydantic_decorators__
+    decorators = pydantic_internals.decorators_of(cls)
     return bool(decorators.field_serializers or decorators.model_serializers)
 
 
@@ -162,7 +165,7 @@ def has_own_output(cls: Any) -> bool:
 
 @lru_cache(maxsize=1024)
 def _has_own_output(cls: Any) -> bool:
-    parts = schema_parts(cls.__pydantic_core_schema__) if is_validated(cls) else ()
+    parts = schema_parts(pydantic_internals.core_schema_of(cls)) if is_validated(cls) else ()
     return any(part.get(key) for part in parts for key in OUTPUT_KEYS)
 
 
@@ -183,7 +186,9 @@ def schema_parts(schema: Any) -> Iterator[dict[Any, Any]]:
 
 def output_of(value: Any) -> Any:
     """A model as pydantic writes it: with computed fields, without excluded ones and secrets."""
-    write = partial(value.__pydantic_serializer__.to_python, value, by_alias=False, warnings=False)
+    write = partial(
+        pydantic_internals.serializer_of(value).to_python, value, by_alias=False, warnings=False
+    )
     try:
         return write(mode="json")
     except ValueError:  # JSON has no binary data
@@ -206,7 +211,7 @@ def check(value: Any, fields: dict[str, Any]) -> None:
     cls, infos = type(value), fields_of(type(value))
     # pydantic does not validate a default, and a validator may ask which fields are set.
     defaults = {name for name in infos.keys() & fields if is_default(infos[name], fields[name])}
-    unset = defaults - getattr(value, "__pydantic_fields_set__", set())
+    unset = defaults - getattr(value, FIELDS_SET, set())
     try:
         _validate(cls, fields, unset)
     except Exception as error:
@@ -234,13 +239,13 @@ def is_default(info: Any, value: Any) -> bool:
 
 def is_initial(cls: Any, name: str, value: Any) -> bool:
     """Whether a model's private attribute certainly has its declared default."""
-    declared = cls.__private_attributes__.get(name)
+    declared = pydantic_internals.private_attributes_of(cls).get(name)
     return declared is not None and is_default(declared, value)
 
 
 def private_of(model: Any) -> dict[str, Any]:
     """The private attributes of a model."""
-    return getattr(model, "__pydantic_private__", None) or {}
+    return getattr(model, PRIVATE, None) or {}
 
 
 def has_own_hook(cls: Any) -> bool:
@@ -277,7 +282,7 @@ def _with_secrets(data: Any, value: Any) -> Any:
 
 def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
     """What pydantic writes for the fields that an error names, or else for all."""
-    serializer = value.__pydantic_serializer__
+    serializer = pydantic_internals.serializer_of(value)
     write = partial(serializer.to_python, value, by_alias=False, round_trip=True, warnings=False)
     written = write()
     if mode == "json":
@@ -289,15 +294,10 @@ def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
     return {name: written[name] for name in names or written}
 
 
-def is_root(cls: Any) -> bool:
-    """Whether a class is a `RootModel`."""
-    return getattr(cls, "__pydantic_root_model__", False)
-
-
 def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
     if not is_root(cls):
         fields = {name: field for name, field in fields.items() if name not in omitted}
-    validate = partial(cls.__pydantic_validator__.validate_python, strict=False)
+    validate = partial(pydantic_internals.validator_of(cls).validate_python, strict=False)
     version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
     if version < BY_NAME_VERSION:
         called(validate, _input(cls, _by_alias(cls, fields)))

@@ -21,7 +21,15 @@ from typing import Annotated, Any, Final, get_args, get_origin
 
 import msgspec
 
-from pyraft_fast.machines._values import constraints, hooks, models, notices, records, stored
+from pyraft_fast.machines._values import (
+    constraints,
+    hooks,
+    models,
+    notices,
+    pydantic_internals,
+    records,
+    stored,
+)
 from pyraft_fast.machines._values.codecs import (
     TAG,
     Anything,
@@ -269,7 +277,7 @@ class TreeBuilder:
         """The engine for pydantic's patterns, or None if the limits are not pydantic's."""
         for cls in reversed(self._owners):
             if models.is_validated(cls):
-                config = getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))
+                config = pydantic_internals.config_of(cls)
                 return str(config.get("regex_engine", REGEX_ENGINE))
         return REGEX_ENGINE if any(map(models.is_pydantic, limits)) else None
 
@@ -305,6 +313,8 @@ class TreeBuilder:
             self._owners.pop()
 
     def _new_record(self, hint: Any, cls: Any) -> Codec:
+        if models.is_validated(cls):
+            pydantic_internals.check_pydantic()
         is_model, config = models.is_model(cls), getattr(cls, "__struct_config__", None)
         kind = (
             self.model_codec

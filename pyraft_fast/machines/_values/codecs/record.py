@@ -27,6 +27,7 @@ from pyraft_fast.machines._values.plain import (
 from pyraft_fast.machines._values.purpose import (
     Purpose,
 )
+from pyraft_fast.machines._values.pydantic_internals import EXTRA, FIELDS_SET
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
 GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
@@ -224,7 +225,7 @@ class RecordCodec(Codec):
             return None
         if purpose.is_shown or purpose.is_key or (purpose.is_call and self._is_model):
             return None
-        if self.has_extras and value.__pydantic_extra__:
+        if self.has_extras and getattr(value, EXTRA):
             return None
         items = self._items_of(value)
         if self.may_omit and not purpose.is_legacy:
@@ -262,8 +263,8 @@ class RecordCodec(Codec):
         if purpose.is_strict:
             for check in self.checks:
                 check(value)
-        if self._is_model and value.__pydantic_extra__ and not purpose.is_legacy:
-            self.check_extras(value.__pydantic_extra__)
+        if self._is_model and getattr(value, EXTRA) and not purpose.is_legacy:
+            self.check_extras(getattr(value, EXTRA))
 
     def check_extras(self, extras: dict[str, Any]) -> None:
         """Raise TypeError for a model's extra field that would be lost, or overwrite a real one."""
@@ -279,7 +280,7 @@ class RecordCodec(Codec):
     def fits(self, value: Any) -> bool:
         if type(value) is not self._class or self.has_extras or self.is_recursive:
             return False
-        if self._is_model and len(value.__pydantic_fields_set__) != len(self._slots):
+        if self._is_model and len(getattr(value, FIELDS_SET)) != len(self._slots):
             return False
         if self._class is dict and len(value) != len(self._slots):
             return False

@@ -1,0 +1,22 @@
+"""The private names of asyncio that we use. If one is missing, this module fails to import."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+from typing import Any, Final
+
+# Returns None outside a loop, where the public function would raise on each call from a thread.
+running_loop: Final = asyncio._get_running_loop
+
+if sys.version_info < (3, 12):
+    COROUTINE_MARK: Final = asyncio.coroutines._is_coroutine  # type: ignore[attr-defined]
+
+
+def mark_coroutine_function(function: Any) -> None:
+    """Mark a function as a coroutine function, so that frameworks await its result."""
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(function)
+    else:
+        function._is_coroutine = COROUTINE_MARK
