@@ -5,17 +5,19 @@ Encoding a value again would cost more than decoding it. So it is listed as the 
 consists of, and after each container comes its reference count. `order.lines.append(line)` changes
 the objects, and `found.append(order.lines)` a count. The list refers to every object, so no address
 is reused meanwhile.
+
+A value is forgotten only if each of its objects is known to be immutable, or is a container or
+record whose parts we can list. With any other object in it, it is kept and encoded again.
 """
 
 cimport cython
 from cpython.dict cimport PyDict_GetItem, PyDict_Next
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
-from cpython.object cimport (
-    Py_TPFLAGS_HAVE_GC, Py_TPFLAGS_HEAPTYPE, PyObject, PyTypeObject, visitproc,
-)
+from cpython.object cimport Py_TPFLAGS_HAVE_GC, PyObject, PyTypeObject, visitproc
 from cpython.ref cimport Py_XDECREF, Py_XINCREF
 
-from collections import deque
+from collections import Counter, defaultdict, deque
+from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from uuid import UUID
@@ -24,10 +26,10 @@ include "reference_counts.pxi"
 
 cdef extern from "Python.h":
     PyTypeObject *Py_TYPE(PyObject *)
-    bint PyDict_Check(PyObject *)
+    bint PyType_IsSubtype(PyTypeObject *, PyTypeObject *)
     Py_ssize_t PyTuple_GET_SIZE(PyObject *)
     PyObject *PyTuple_GET_ITEM(PyObject *, Py_ssize_t)
-    PyTypeObject PyByteArray_Type, PySet_Type
+    PyTypeObject PyBool_Type, PyDict_Type, PyFloat_Type, PyLong_Type, PySet_Type, PyUnicode_Type
 
 cdef enum:
     RECENT = 4  # the loop's variables may still refer to the latest values
@@ -40,10 +42,11 @@ cdef struct Listing:  # a value's name, and then its objects
     int depth
     PyObject *classes  # a tuple of those that have parts, with pydantic's models first
     Py_ssize_t models  # how many of those there are
-    bint has_hooks
+    PyObject *leaves  # a tuple of the immutable classes
 
 cdef tuple CONTAINERS = (list, set, tuple, frozenset, deque)
-cdef tuple LEAVES = (type, Enum, Decimal, UUID)
+cdef object COUNTER = Counter, DEFAULT_DICT = defaultdict
+cdef tuple LEAVES = (type, Enum, date, Decimal, UUID, bytes, time, timedelta)
 cdef tuple EMPTY = ()  # all values share it, so its count means nothing
 
 
@@ -52,24 +55,25 @@ cdef class Loop:
     """The values of these names in a table, or with `key_of`, pairs of key and value.
 
     `records` are the classes of the values' parts, or None if the values must all be kept.
-    A record's hook may give it any other object, through which its fields can be changed.
+    `leaves` are the immutable classes that their type has besides the standard ones.
     """
 
     cdef object table, names, fetch, key_of, resizes
-    cdef tuple classes
+    cdef tuple classes, leaves
     cdef dict held, changes
     cdef set assigned
     cdef list looks
     cdef Listing recent[RECENT]
     cdef Py_ssize_t count
 
-    def __init__(self, table, names, key_of, records):
+    def __init__(self, table, names, key_of, records, leaves):
         self.table, self.names, self.key_of = table, iter(names), key_of
         models = [one for one in records or () if hasattr(one, "model_construct")]
         self.classes = None if records is None else (*models, *CONTAINERS, *records)
+        self.leaves = (*LEAVES, *leaves)
         for at in range(RECENT):
             self.recent[at].classes, self.recent[at].models = <PyObject *>self.classes, len(models)
-            self.recent[at].has_hooks = table.form.traits.has_hooks
+            self.recent[at].leaves = <PyObject *>self.leaves
         self.fetch, self.resizes, self.looks = table.fetch, table.resizes, table.transaction.looks
         self.held, self.changes, self.assigned = table.held, table.changes, table.set_names
 
@@ -154,16 +158,21 @@ cdef int visit(PyObject *one, void *state) except -1:
     cdef Py_ssize_t at
     if note(listing, one):
         return 1
-    if not kind.tp_flags & (Py_TPFLAGS_HAVE_GC | Py_TPFLAGS_HEAPTYPE):  # as strings and numbers
-        return kind == &PyByteArray_Type
-    if PyDict_Check(one):
+    if kind in (&PyUnicode_Type, &PyLong_Type, &PyFloat_Type, &PyBool_Type):
+        return 0
+    if one == <PyObject *>None or one == <PyObject *>EMPTY:
+        return 0
+    if kind in (&PyDict_Type, <PyTypeObject *>COUNTER, <PyTypeObject *>DEFAULT_DICT):
         return visit_parts(one, listing, NULL)
     for at in range(PyTuple_GET_SIZE(listing.classes)):
-        if PyTuple_GET_ITEM(listing.classes, at) == <PyObject *>kind and one != <PyObject *>EMPTY:
+        if PyTuple_GET_ITEM(listing.classes, at) == <PyObject *>kind:
             if at < listing.models:
                 return visit_parts(one, listing, <visitproc>visit_in_model)
             return visit_parts(one, listing, <visitproc>visit)
-    return listing.has_hooks and one != <PyObject *>EMPTY and not isinstance(<object>one, LEAVES)
+    for at in range(PyTuple_GET_SIZE(listing.leaves)):
+        if PyType_IsSubtype(kind, <PyTypeObject *>PyTuple_GET_ITEM(listing.leaves, at)):
+            return 0
+    return 1
 
 
 cdef int visit_in_model(PyObject *one, void *state) except -1:

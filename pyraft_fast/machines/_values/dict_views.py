@@ -78,7 +78,7 @@ def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:
     # A write stores the generated defaults that it has seen.
     keeps_all = keeps_all or (table.is_incomplete and table.overlay is not None)
     table.is_iterated = True
-    return Loop(table, names, key_of, None if keeps_all else form.classes)
+    return Loop(table, names, key_of, None if keeps_all else form.classes, form.traits.leaves)
 
 
 def skipping_removed(table: Any, keys: Iterator[Any]) -> Iterator[Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import PurePath
 
+from msgspec import UnsetType
 from msgspec import inspect as kinds
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, ItemsCodec, RecordCodec, Scalar
@@ -12,8 +13,8 @@ from pyraft_fast.machines._values.foreign import Custom, Foreign
 from pyraft_fast.machines._values.foreign_records import names_by_alias
 from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.model_codecs import PydanticCodec
+from pyraft_fast.machines._values.models import missing
 from pyraft_fast.machines._values.rare_codecs import Backlink
-from pyraft_fast.machines._values.records import has_hook
 from pyraft_fast.machines._values.revised import Revised
 
 BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
@@ -39,7 +40,6 @@ class Traits:
         revised = [part for part in parts if isinstance(part, Revised)]
         self.has_two_forms = bool(revised)
         self.has_iterables = any(part.is_iterable for part in revised)
-        self.has_hooks = any(map(has_hook, self.classes))
         self.has_open_models = any(record.takes_any_field for record in records)
         foreign_classes = {cls for part in foreign for cls in part.classes}
         self.all_classes = {*self.classes, *foreign_classes}
@@ -55,6 +55,12 @@ class Traits:
         )
         # Changes inside such a value show only when it is encoded.
         self.is_opaque = any(part.is_mutable for part in custom)
+        # Immutable classes besides the scalars: markers of absent fields, and those like `Path`.
+        self.leaves = (
+            UnsetType,
+            type(missing()),
+            *(part.cls for part in foreign if not part.is_mutable),
+        )
         self.is_foreign = any(part.is_foreign or _has_own_tags(part) for part in parts)
         self.has_validators = has_validators or any(isinstance(r, PydanticCodec) for r in records)
         self.has_defaults = any(field.has_default for field in fields)

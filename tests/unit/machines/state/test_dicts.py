@@ -6,12 +6,17 @@ import tracemalloc
 from collections import Counter, defaultdict
 from copy import copy, deepcopy
 from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from pydantic import BaseModel
 
 from pyraft_fast import Index, Table
+from pyraft_fast._native._borrow import Loop
 from pyraft_fast.errors import CommandError
 from tests.unit.machines.bench import Bench, machine
 
@@ -120,6 +125,34 @@ def test_a_loop_holds_only_what_it_changes_or_keeps(make: Any) -> None:
     run(lambda m: m.t.update({key: make(count=key, lines=[[]]) for key in range(2000)}))
     run(search)
     assert run(lambda m: [one.lines for one in m.t.values() if one.lines[0]]) == [[[2]], [[1]]]
+
+
+@pytest.mark.parametrize("leaf", [b"x", 1.5, True, date(2030, 1, 1), Decimal(1), Path("a")])
+def test_a_loop_forgets_values_with_immutable_parts(leaf: Any) -> None:
+    def search(m: Any) -> int:
+        assert all(one == [leaf] for one in m.t.values())
+        return len(m.t.held)
+
+    run = Bench(machine({"t": dict[int, list[type(leaf)]]}))
+    run(lambda m: m.t.update({key: [leaf] for key in range(20)}))
+    assert run(search) <= 1
+
+
+@pytest.mark.parametrize(
+    ("part", "kept"), [("text", 0), (SimpleNamespace(), 3), (object(), 3), (bytearray(), 3)]
+)
+def test_a_loop_keeps_values_with_a_part_of_an_unknown_class(part: object, kept: int) -> None:
+    held: dict[str, object] = {}
+    table = SimpleNamespace(
+        fetch=lambda name: held.setdefault(name, [part]),
+        held=held,
+        changes={},
+        set_names=set(),
+        resizes=0,
+        transaction=SimpleNamespace(looks=[]),
+    )
+    assert sum(map(len, Loop(table, iter("abc"), None, [], ()))) == 3
+    assert len(held) == kept
 
 
 def test_a_loop_cannot_outlive_its_command() -> None:
