@@ -25,6 +25,7 @@ from types import FunctionType
 from typing import Any, Final, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
 
+from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.fingerprint import bare, parse_source
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
 from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
@@ -182,6 +183,11 @@ class CommandSpec:
         flags = "a" if self.local else "we" if self.logged else "r"
         function = _FOR_PROGRAMS.get(self.function, self.function)
         return [function, flags, self.least, max(0, self.most)]
+
+    @property
+    def is_envelope(self) -> bool:
+        """Whether it is RAFT.ONCE, which only carries another write."""
+        return self.name == ONCE
 
     @property
     def is_built_in(self) -> bool:

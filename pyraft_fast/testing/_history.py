@@ -10,7 +10,6 @@ import re
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, unpinned
 from pyraft_fast._commands.state.codes import PLAIN
@@ -104,7 +103,7 @@ class Recorder:
     def watch(self, command: BoundCommand) -> Function:
         """Wrap a command to record its runs; see `_tools.replay.tracer.CommandObserver`."""
         # A wrapped write is recorded by itself, and checks and agreements are not the test's.
-        if command.name in (ONCE, FULL_CHECK, *AGREEMENT_ENTRIES):
+        if command.spec.is_envelope or command.name in (FULL_CHECK, *AGREEMENT_ENTRIES):
             return command.perform
         if (
             command.is_built_in and command.spec.applied is not None

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.spec import BOTH, CommandSpec
 
 PLANS_MAX: Final = 1024  # per user; each spelling of a name counts
@@ -50,7 +49,7 @@ def plan_of(user: User, spec: CommandSpec, least: int, most: int) -> Plan | None
     """Return a plan for a command, or None if it needs the full rules."""
     if spec.subcommands or spec.machine or spec.has_any_key or spec.find_keys or spec.channels:
         return None
-    if spec.keys.count_at or spec.keys.behind or spec.name == ONCE or not user.own.may_run(spec):
+    if spec.keys.count_at or spec.keys.behind or spec.is_envelope or not user.own.may_run(spec):
         return None
     is_clear = len(spec.accesses) == 1 and spec.access_for is None
     plan = Plan(spec, user.own.fits_for(spec.accesses[0] if is_clear else BOTH))

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Any, Final
 
-from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._commands.notifications.events import EXPIRED, GENERIC, HASH, KeyspaceEvents
 from pyraft_fast._commands.spec import CommandSpec
@@ -92,7 +91,7 @@ class KeyObservers:
 
     def observed(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap the handler of a logged write for all active observers."""
-        if spec.name == ONCE:  # the command inside is observed instead
+        if spec.is_envelope:  # the command inside is observed instead
             return function
         function = self.with_uses(spec, self.with_events(spec, function))
         return self._noting(spec, function) if self._is_tracked else function

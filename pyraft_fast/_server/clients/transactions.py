@@ -18,7 +18,6 @@ from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.costs import COMMAND_STEPS_MAX
-from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.selection import inside
@@ -104,7 +103,7 @@ class Transaction(Origin):
         return True
 
     def _add(self, command: BoundCommand, words: list[Any]) -> None:
-        if command.unwrap is not None and command.name == ONCE:
+        if command.unwrap is not None and command.spec.is_envelope:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
         if command.has_subcommands:
             _check_subcommand(command.spec, words)
