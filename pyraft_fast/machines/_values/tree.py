@@ -1,10 +1,25 @@
 """Builds the graph of codecs for an annotation.
 
-    annotation --hints--> codecs --places--> the stored schema, paths and release checks
+A *codec* turns the values of one type into plain data and back, and holds the codecs of its parts.
+Storing, the stored schema and the checks between releases all follow this graph. For
+`list[Order | None]`, where an `Order` has the field `count: Annotated[int, Gt(0)]`, it is
 
-Each class gets one codec, so a class that contains itself makes a cycle. An alias that contains
-itself gets a `Backlink`. pydantic is asked only for what has no parts that we know, such as a URL,
-or for a class that nothing but the program's own serializer can write.
+    ItemsCodec -> Choice -> RecordCodec(Order) -> Checked -> Scalar(int)
+                         -> Scalar(None)
+
+`TreeBuilder.build` resolves aliases and quoted names, and descends by the kind of type:
+
+- A *record* is a class with named fields, such as a dataclass or a pydantic model. Each gets one
+  codec, so a record that contains itself makes a cycle. An alias that does so gets a `Backlink`.
+- A *union* is a `Choice` if the data show which alternative they are. Otherwise, as for
+  `UUID | str`, it is `Tagged`, which stores the alternative's name with each value.
+- *Limits* such as `Gt(0)` wrap a codec in `Checked`. `codec.bare` is the codec without them.
+- A *foreign* type, such as a URL, has no parts that we know. pydantic writes and reads it.
+
+The choice of a codec decides the stored bytes, and old data must stay readable. That explains the
+cases that name a release. Release 0.8 left more types to pydantic, such as `Iterable`, so these get
+a `Revised` codec, which reads both forms. Until a cluster reaches level 9, it must also write as
+that release does. `_legacy.machines.former_codecs` builds a second graph for that.
 """
 
 from __future__ import annotations
@@ -71,11 +86,15 @@ REGEX_ENGINE: Final = "rust-regex"  # pydantic's default
 
 
 class TreeBuilder:
-    """Builds one tree. Its methods raise TypeError for a type that cannot be stored, and
-    ValueError for a declaration that makes no sense, which pydantic must not take over.
+    """Builds one graph. Call `build` once, and then read the public attributes.
 
-    Without `has_checks` it ignores constraints. With `is_argument`, they include validators.
-    `_legacy` overrides the public methods to build the codecs of release 0.8.
+    It raises TypeError for a type that neither we nor pydantic can store. ValueError stands for a
+    declaration that makes no sense, which pydantic must not take over.
+
+    Without `has_checks`, limits are ignored. With `is_argument`, they include validators. `place`
+    names the annotation in warnings, and quoted names are looked up in `scope`.
+
+    The builder for release 0.8 overrides the two codec classes and the other public methods.
     """
 
     model_codec = Model
@@ -84,17 +103,21 @@ class TreeBuilder:
     def __init__(
         self, has_checks: bool, is_argument: bool, place: notices.Place, scope: Scope
     ) -> None:
-        self._scope = scope
-        self._place = place  # of the type that is being built
-        self._has_checks, self._is_argument = has_checks, is_argument
-        self._records: dict[Any, Codec] = {}
-        self._owners: list[Any] = []  # the records around the type that is being built
-        self._enclosing: Any = None  # the annotation of the innermost one, which `Self` stands for
-        self._containers = 0  # around it, of those that have two forms
+        self.has_limits = False  # anywhere in the graph
+        self.has_validators = False
+        self.is_revised = False  # release 0.8 may have other codecs, so a second graph is needed
+        self._is_argument = is_argument
+        self._records: dict[tuple[Any, bool], Codec] = {}  # by annotation and `_has_checks`
         self._self_users: set[Codec] = set()  # the records that have a `Self`
-        self.has_limits = self.has_validators = False  # anywhere in the tree
-        self.is_revised = False  # release 0.8 may have other codecs for it
-        # The annotations around the current one, up to the nearest record, with the links to each.
+
+        # The surroundings of the current annotation. Each step down restores what it has changed.
+        self._scope = scope
+        self._place = place
+        self._has_checks = has_checks
+        self._owners: list[Any] = []  # the classes of the records around it
+        self._enclosing: Any = None  # the annotation of the innermost one, which `Self` stands for
+        self._revised_depth = 0  # how many `Revised` containers are around it
+        # The annotations around it, up to the nearest record, with the links to each.
         self._open: list[tuple[Resolved, list[Backlink]]] = []
 
     def build(self, hint: Any) -> Codec:
@@ -108,7 +131,7 @@ class TreeBuilder:
         outer, self._scope = self._scope, resolved.scope
         self._open.append((resolved, links))
         try:
-            if resolved.was_text:  # release 0.8 starts with any quoted name
+            if resolved.was_text:  # release 0.8 accepts any quoted name
                 codec = self._unless_refused(hint, partial(self._build, resolved.hint))
             else:
                 codec = self._build(resolved.hint)
@@ -121,8 +144,11 @@ class TreeBuilder:
 
     def _is_alternative(self) -> bool:
         """Whether the next annotation stands directly in a union."""
-        origins = (get_origin(outer.hint) for outer, _ in reversed(self._open))
-        return next((origin for origin in origins if origin is not Annotated), None) in UNIONS
+        for outer, _ in reversed(self._open):
+            origin = get_origin(outer.hint)
+            if origin is not Annotated:
+                return origin in UNIONS
+        return False
 
     def resolve(self, hint: Any) -> Resolved:
         """The type that an annotation stands for here."""
@@ -141,9 +167,11 @@ class TreeBuilder:
         return None
 
     def _build(self, hint: Any) -> Codec:
-        origin, args = get_origin(hint) or hint, get_args(hint)
+        """Choose the codec of a resolved annotation by its kind."""
+        origin = get_origin(hint) or hint
+        args = get_args(hint)
         if origin is Annotated:
-            return self._annotated(args[0], args[1:], args[1:])
+            return self._annotated(args[0], metadata=args[1:], limits=args[1:])
         if origin in UNIONS:
             return self._union([*filter(self._may_occur, args)])
         if origin is tuple and args and args[-1] is not Ellipsis:
@@ -164,19 +192,25 @@ class TreeBuilder:
         return self.build_other(hint)
 
     def _may_occur(self, alternative: Any) -> bool:
-        """In an `Iterable`, release 0.8 starts with `str | IO[bytes]`, and refuses only a file."""
+        """Whether an alternative of a union needs a codec. UNSET only marks an absent field.
+
+        Release 0.8 accepts the type `Iterable[str | IO[bytes]]`, and refuses only an actual file.
+        """
         cls = get_origin(alternative) or alternative
         is_file = isinstance(cls, type) and issubclass(cls, (typing.IO, io.IOBase))
-        return cls is not msgspec.UnsetType and not (is_file and self._containers)
+        return cls is not msgspec.UnsetType and not (is_file and self._revised_depth)
+
+    # Leaves, and the types that pydantic stores or has stored
 
     def build_other(self, hint: Any) -> Codec:
         """The codec of a leaf, or of a type that release 0.8 took for one."""
         origin = get_origin(hint) or hint
         if origin in (*ITERABLES, OrderedDict, object):
-            return self._unless_refused(hint, partial(self._container, hint, origin))
+            return self._unless_refused(hint, partial(self._revised_container, hint, origin))
         return self._or_foreign(hint, partial(self._leaf, hint, origin))
 
     def _leaf(self, hint: Any, origin: Any) -> Codec:
+        """A scalar, or else an enum or a `Literal` whose values msgspec refuses."""
         try:
             return Scalar(hint)
         except TypeError:
@@ -185,31 +219,33 @@ class TreeBuilder:
         self.is_revised = True
         return Members(hint, self._place)
 
-    def _container(self, hint: Any, origin: Any) -> Codec:
+    def _revised_container(self, hint: Any, origin: Any) -> Codec:
+        """The codec of an `Iterable`, a `Generator`, an `OrderedDict` or `object`."""
         args = get_args(hint) or (Any, Any)
         own: Codec
-        self._containers += 1
+        self._revised_depth += 1
         try:
             if origin is OrderedDict:
                 own = MapCodec(*map(self.build, args))
+            elif origin is object:
+                own = Anything()
             else:
-                own = Anything() if origin is object else ItemsCodec(list, self.build(args[0]))
+                own = ItemsCodec(list, self.build(args[0]))
         finally:
-            self._containers -= 1
+            self._revised_depth -= 1
         return self.revised(hint, own, foreign_or_none(hint, self._place))
 
     def revised(self, hint: Any, own: Codec, former: Foreign | None) -> Codec:
         """The codec of a type whose data may also have pydantic's form."""
         self.is_revised = True
-        return (Object if hint is object else Revised)(hint, self._place, own, former)
-
-    def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
-        """The function that makes a record from its fields."""
-        self.is_revised |= records.has_hook(cls)
-        return hooks.rebuilder(cls)
+        kind = Object if hint is object else Revised
+        return kind(hint, self._place, own, former)
 
     def _unless_refused(self, hint: Any, make: Callable[[], Codec]) -> Codec:
-        """Our codec for a type that used to be pydantic's, which may take what we refuse."""
+        """Like `_or_foreign`, for a type that release 0.8 left to pydantic as a whole.
+
+        A program that ran on that release must still start, so every kind of refusal falls back.
+        """
         known = dict(self._records)
         try:
             return make()
@@ -234,11 +270,21 @@ class TreeBuilder:
                 return self.revised(hint, codec, Foreign(hint, self._place))
         return codec
 
-    def _own_record(self) -> Codec:
-        """The codec of `Self`."""
-        codec = self.build(self._enclosing)
-        self._self_users.add(codec.bare)
-        return codec
+    def _custom(self, hint: Any, standard: Any) -> Codec:
+        """The codec of a class with its own pydantic schema.
+
+        Some only validate a `standard` type, as `EmailStr` does `str`, and are stored as that.
+        """
+        if standard is None:
+            return Foreign(hint, self._place)
+        codec = Scalar(standard)
+        codec.is_foreign = True
+        if not (self._is_argument and self._has_checks):
+            return codec
+        self.has_validators = True
+        return self._checked(codec, partial(models.called, models.adapter(hint).validate_python))
+
+    # Limits
 
     def _checked(self, codec: Codec, check: Check | None, legacy: Check | None = None) -> Codec:
         """A codec with its check, and with the one from below level 7 if that differs."""
@@ -254,8 +300,13 @@ class TreeBuilder:
         limits: Iterable[Any],
         default: Any = msgspec.UNSET,
     ) -> Codec:
-        """The metadata may also tell pydantic how to write a class that nobody knows."""
-        if stored.among([*metadata])[1]:
+        """The codec of `Annotated[hint, *metadata]`, with a check of the `limits` among those.
+
+        The metadata may also tell pydantic how to write a class that nobody knows. A field's
+        `default` need not keep the limits.
+        """
+        _, storage = stored.among([*metadata])
+        if storage:  # fields and unions have taken their `Stored` out
             raise stored.misplaced()
         make = partial(self.build, hint)
         if metadata:
@@ -270,7 +321,7 @@ class TreeBuilder:
         if check is None or self._is_argument:
             return self._checked(codec, check)
         if any(map(models.is_validated, self._owners)) and constraints.converts(limits):
-            check = _unchecked
+            check = _unchecked  # a validator's result need not keep the limits of its input
         return self._checked(codec, check, check_with(None))
 
     def _regex_engine(self, limits: Iterable[Any]) -> str | None:
@@ -281,17 +332,21 @@ class TreeBuilder:
                 return str(config.get("regex_engine", REGEX_ENGINE))
         return REGEX_ENGINE if any(map(models.is_pydantic, limits)) else None
 
-    def _custom(self, hint: Any, standard: Any) -> Codec:
-        if standard is None:
-            return Foreign(hint, self._place)
-        codec = Scalar(standard)
-        codec.is_foreign = True
-        if not (self._is_argument and self._has_checks):
-            return codec
-        self.has_validators = True
-        return self._checked(codec, partial(models.called, models.adapter(hint).validate_python))
+    # Records
+
+    def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
+        """The function that makes a record from its fields."""
+        self.is_revised |= records.has_hook(cls)
+        return hooks.rebuilder(cls)
+
+    def _own_record(self) -> Codec:
+        """The codec of `Self`."""
+        codec = self.build(self._enclosing)
+        self._self_users.add(codec.bare)
+        return codec
 
     def _record(self, hint: Any, cls: Any) -> Codec:
+        """The codec of a record, built on first use. For the hint `Page[int]`, `cls` is `Page`."""
         if models.is_base_model(cls):
             raise ValueError(
                 "BaseModel has no fields, so a model in its place would come back empty: declare "
@@ -299,8 +354,10 @@ class TreeBuilder:
             )
         had_checks, enclosing = self._has_checks, self._enclosing
         self._enclosing = hint
-        self._has_checks &= not (self._is_argument and models.is_validated(cls))  # it checks itself
-        key, make = (hint, self._has_checks), partial(self._new_record, hint, cls)
+        if self._is_argument and models.is_validated(cls):
+            self._has_checks = False  # pydantic checks all that is inside it
+        key = (hint, self._has_checks)
+        make = partial(self._new_record, hint, cls)
         self._owners.append(cls)
         try:
             if key not in self._records:
@@ -313,43 +370,57 @@ class TreeBuilder:
             self._owners.pop()
 
     def _new_record(self, hint: Any, cls: Any) -> Codec:
-        if models.is_validated(cls):
-            pydantic_internals.check_pydantic()
-        is_model, config = models.is_model(cls), getattr(cls, "__struct_config__", None)
-        kind = (
-            self.model_codec
-            if is_model
-            else PydanticCodec
-            if models.is_validated(cls)
-            else RecordCodec
-        )
-        codec = self._records[hint, self._has_checks] = kind(cls, self.rebuilder(cls))
-        codec.is_array = issubclass(cls, tuple) or bool(config and config.array_like)
-        codec.tag = {config.tag_field: config.tag} if config and config.tag is not None else {}
-        codec.is_mutable, codec.is_foreign = not records.is_frozen(cls), is_model
-        codec.has_extras = is_model and not models.has_only_fields(cls)
-        codec.post_init, codec.shows_itself = records.post_init_of(cls), records.hides_fields(cls)
-        hints, infos, fields = records.hints_of(hint), models.fields_of(cls), []
+        """Build a record's codec. It is registered first, because its fields may refer to it."""
+        codec = self._without_fields(cls)
+        self._records[hint, self._has_checks] = codec
+        hints = records.hints_of(hint)
+        infos = models.fields_of(cls)
+        fields = []
         for field in records.slots_of(cls):
-            name, info = field.name, infos.get(field.name)
-            with self._in_field(cls, name):
-                if info is None:
-                    own, how = stored.split(self.resolve(hints[name]).hint)
-                    inner = self.build(own if how else hints[name])
-                else:  # pydantic keeps a field's `Annotated` apart, and does not check a default
-                    metadata, how = stored.among(info.metadata)
-                    limits = () if constraints.is_converted(cls, name, info) else metadata
-                    inner = self._annotated(info.annotation, metadata, limits, info.default)
-            fields.append((field.stored_as(how), inner))
+            with self._in_field(cls, field.name):
+                if field.name in infos:
+                    inner, storage = self._pydantic_field(cls, field.name, infos[field.name])
+                else:
+                    inner, storage = self._plain_field(hints[field.name])
+            fields.append((field.stored_as(storage), inner))
         if len({field.stored_name for field, _ in fields}) < len(fields):
             raise ValueError(f"two fields of {cls.__name__} are stored under the same name")
         codec.set_fields(fields)
         codec.is_recursive = any(codec in child.walk(set()) for child in codec.children())
         return codec
 
+    def _without_fields(self, cls: Any) -> RecordCodec:
+        """A record's codec with all that follows from its class alone."""
+        is_model = models.is_model(cls)
+        kind = RecordCodec
+        if models.is_validated(cls):
+            pydantic_internals.check_pydantic()
+            kind = self.model_codec if is_model else PydanticCodec
+        codec = kind(cls, self.rebuilder(cls))
+        config = getattr(cls, "__struct_config__", None)  # of a msgspec `Struct`
+        codec.is_array = issubclass(cls, tuple) or bool(config and config.array_like)
+        codec.tag = {config.tag_field: config.tag} if config and config.tag is not None else {}
+        codec.is_mutable = not records.is_frozen(cls)
+        codec.is_foreign = is_model
+        codec.has_extras = is_model and not models.has_only_fields(cls)
+        codec.post_init = records.post_init_of(cls)
+        codec.shows_itself = records.hides_fields(cls)
+        return codec
+
+    def _plain_field(self, hint: Any) -> tuple[Codec, stored.Stored | None]:
+        """A field's codec, and the `Stored` with which the program may have renamed or added it."""
+        rest, storage = stored.split(self.resolve(hint).hint)
+        return self.build(rest if storage else hint), storage
+
+    def _pydantic_field(self, cls: Any, name: str, info: Any) -> tuple[Codec, stored.Stored | None]:
+        """The same for a `FieldInfo`, in which pydantic has taken the `Annotated` apart."""
+        metadata, storage = stored.among(info.metadata)
+        limits = () if constraints.is_converted(cls, name, info) else metadata
+        return self._annotated(info.annotation, metadata, limits, info.default), storage
+
     @contextlib.contextmanager
     def _in_field(self, cls: type, name: str) -> Iterator[None]:
-        """Build the type of a record's field meanwhile."""
+        """Enter a record's field, for warnings and for looking up names."""
         outer = self._place, self._scope, self._open
         self._place = notices.place_of(cls, name)
         self._scope = *scope_of(cls, name), *self._scope
@@ -359,20 +430,31 @@ class TreeBuilder:
         finally:
             self._place, self._scope, self._open = outer
 
-    def _union(self, given: list[Any]) -> Codec:
-        hints, hows = zip(*map(stored.split, given), strict=True)
-        members = [*map(self.build, hints)]
-        names = {member.bare: how.name for member, how in zip(members, hows, strict=True) if how}
+    # Unions
+
+    def _union(self, alternatives: list[Any]) -> Codec:
+        """The codec of a union: merged if its alternatives can be told apart, or else tagged."""
+        if not alternatives:
+            raise ValueError("no alternative of this union can be stored")
+        hints = []
+        members = []
+        names: dict[Codec, Any] = {}  # the tags that the program has chosen with `Stored`
+        for hint, storage in map(stored.split, alternatives):
+            member = self.build(hint)
+            hints.append(hint)
+            members.append(member)
+            if storage:
+                names[member.bare] = storage.name
         try:
-            self._check_mergeable([*hints], members)
+            self._check_mergeable(hints, members)
             union = _merged([member.bare for member in members], names)
             tags = getattr(union, "tags", {})
             if any(tags.get(member) != {TAG: name} for member, name in names.items()):
                 raise stored.misplaced()
         except TypeError:
-            union = self._tagged([*hints], members, names)
-        check = constraints.union_check([*hints], [_checks(member, False) for member in members])
-        legacy = constraints.union_check([*hints], [_checks(member, True) for member in members])
+            union = self._tagged(hints, members, names)
+        check = constraints.union_check(hints, [_checks(one, is_legacy=False) for one in members])
+        legacy = constraints.union_check(hints, [_checks(one, is_legacy=True) for one in members])
         return self._checked(union, check, legacy)
 
     def _check_mergeable(self, hints: list[Any], members: list[Codec]) -> None:
@@ -401,8 +483,8 @@ class TreeBuilder:
         tags = self.stored_tags([*alternatives])
         return self.tagged_codec(
             dict(zip(tags, alternatives.values(), strict=True)),
-            type(None) in hints,
-            dict(zip(tags, alternatives, strict=True)),
+            is_optional=type(None) in hints,
+            sent_as=dict(zip(tags, alternatives, strict=True)),
         )
 
     def stored_tags(self, names: list[str]) -> list[str]:
@@ -412,6 +494,7 @@ class TreeBuilder:
 
 
 def _parts_outside_leaves(codec: Codec) -> Iterator[Codec]:
+    """The codecs that one consists of, without foreign and revised ones and their insides."""
     return codec.walk({part for part in codec.walk(set()) if isinstance(part, Custom)})
 
 
@@ -424,6 +507,7 @@ def _collection(origin: Any, item: Codec) -> Codec:
 
 
 def _checks(codec: Codec, is_legacy: bool) -> list[Check]:
+    """The checks that are wrapped around a codec, innermost first."""
     if not isinstance(codec, Checked):
         return []
     return [*_checks(codec.inner, is_legacy), codec.legacy_check if is_legacy else codec.check]
@@ -434,7 +518,11 @@ def _unchecked(value: Any) -> Any:
 
 
 def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
-    """One codec for the alternatives of a union. Raises TypeError if they look alike."""
+    """One codec for the alternatives of a union. Raises TypeError if they look alike.
+
+    Inner unions are flattened, and all scalars become one, which msgspec tells apart. A foreign
+    type counts as a scalar whose data we do not know, so None is the only other one it allows.
+    """
     flat: list[Any] = [member for codec in given for member in getattr(codec, "members", [codec])]
     scalars = [member for member in flat if isinstance(member, Scalar)]
     members: list[Codec] = [member for member in flat if member not in scalars]
@@ -443,8 +531,8 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
         return scalars[hints.index(Any)]
     foreign = [member for member in flat if isinstance(member, Custom)]
     if foreign:
-        others = len([hint for hint in hints if hint is not type(None)]) - 1
-        if others or (members and not foreign[0].is_text):
+        scalar_count = sum(hint is not type(None) for hint in hints)
+        if scalar_count > 1 or (members and not foreign[0].is_text):
             raise TypeError("pydantic's data cannot be told from the other alternatives")
         members.append(foreign[0].or_none() if len(hints) > 1 else foreign[0])
     elif hints:
