@@ -18,7 +18,7 @@ from tests.support.sources import PACKAGE, PYTHON, imports, nodes_of
 
 BASE = {"errors", "future", "read_level", "_compiled", "_limits", "_native", "_version"}
 BASE |= {"_fork", "_loggers", "_moved", "_platform", "_progress", "_serialization"}
-BASE |= {"_asyncio_internals", "_forked_child", "_refusals", "_thread_pools"}
+BASE |= {"_asyncio_internals", "_forked_child", "_refusals", "_signatures", "_thread_pools"}
 BASE |= {"_development", "_redaction"}
 SERVER = {"_commands", "_config", "_ipc", "_rdb", "_security", "_storage", "protocol"}
 

@@ -7,7 +7,6 @@ can stand above or below them. Its entry has an *adapter*, which takes `(node, w
 from __future__ import annotations
 
 import inspect
-import sys
 import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields
@@ -23,6 +22,7 @@ from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.spec import READ, SPECS, WRITE, HandlerT, declared, mark
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys
 from pyraft_fast._commands.words import Words
+from pyraft_fast._signatures import signature_of
 
 KEY_MARK: Final = "the name of a key"
 Key: TypeAlias = Annotated[str, KEY_MARK]
@@ -131,14 +131,7 @@ def _codes(function: Function, checksum: int) -> tuple[int, int]:
 
 
 def _parameters_of(function: Function) -> list[Parameter]:
-    """The class of the node may be imported only for type checkers, so no name must be defined."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        signature = inspect.signature(function, annotation_format=Format.FORWARDREF)
-    else:
-        signature = inspect.signature(function)
-    return list(signature.parameters.values())
+    return list(signature_of(function).parameters.values())
 
 
 def _is_required(parameter: Parameter) -> bool:

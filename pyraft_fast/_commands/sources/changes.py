@@ -93,6 +93,19 @@ def may_change(names: Names, variable: Variable, module: SourceModule, use: ast.
     return is_own and (isinstance(module.parents[call], ast.Expr) or is_decorator(module, call))
 
 
+def other_names(uses: list[Place]) -> Iterator[Variable]:
+    """The variables that are assigned the very same object, as `rates` is in `rates = RATES`.
+
+    All that `may_change` them counts. `indirect_writes` follows more ways, but only to writes.
+    """
+    for module, use in uses:
+        parent = module.parents[use]
+        if isinstance(parent, ast.Assign) and parent.value is use:
+            for target in parent.targets:
+                if isinstance(target, ast.Name):
+                    yield module.variable(target)
+
+
 def indirect_writes(names: Names, variable: Variable, uses: list[Place]) -> Iterator[Place]:
     """The names through which a variable's object, or a part of it, is written elsewhere.
 

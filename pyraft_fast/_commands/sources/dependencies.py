@@ -398,10 +398,8 @@ class Dependencies:
         places: list[Place] = []
         is_definition = all(isinstance(binding, DEFINITIONS) for binding in variable.bindings)
         uses = self._names.uses(variable, changes.AFTER_DEFINITION if is_definition else "")
-        for module, use in uses:
-            if isinstance(parent := module.parents[use], ast.Assign) and parent.value is use:
-                for alias in self._variables(module, parent.targets):
-                    self._add_changes(alias)
+        for other in changes.other_names(uses):
+            self._add_changes(other)
         direct = [use for use in uses if changes.may_change(self._names, variable, *use)]
         for module, use in [*direct, *changes.indirect_writes(self._names, variable, uses)]:
             if not self._is_counted(module, use):

@@ -92,8 +92,11 @@ class SourceModule:
             if name := _bound_name(node):
                 found.setdefault((next(self.scopes(node)), name), []).append(node)
         for node in self.parents:
-            for name in node.names if isinstance(node, (ast.Global, ast.Nonlocal)) else ():
-                inner, *outer = self.scopes(node)
+            if not isinstance(node, (ast.Global, ast.Nonlocal)):
+                continue
+            # The bindings of these names belong to a scope further out.
+            inner, *outer = self.scopes(node)
+            for name in node.names:
                 owner: ast.AST = self.tree
                 if isinstance(node, ast.Nonlocal):
                     owner = next((scope for scope in outer if (scope, name) in found), owner)

@@ -20,6 +20,7 @@ import msgspec
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._signatures import signature_of
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import (
     Command,
@@ -45,7 +46,6 @@ from pyraft_fast.machines._values.models import is_record
 from pyraft_fast.machines._values.places import spellings_of
 from pyraft_fast.machines._values.rare_codecs import factory_of
 from pyraft_fast.machines._values.records import is_frozen
-from pyraft_fast.machines._values.signatures import signature_of
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
 from pyraft_fast.machines._values.value_type import ValueType

@@ -158,11 +158,8 @@ class Tagged(Choice):
 
     def tags_none(self) -> bool:
         """Whether None belongs to an alternative, as in `Filter | object`."""
-        return len(self.members) == len(self._pairs) and any(
-            isinstance(part, Scalar) and part.allows(kinds.NoneType, kinds.AnyType)
-            for codec in self.alternatives.values()
-            for part in (codec, *(codec.children() if isinstance(codec, Scalar | Choice) else ()))
-        )
+        is_optional = len(self.members) > len(self._pairs)
+        return not is_optional and any(map(_takes_none, self.alternatives.values()))
 
     def flaws(self, value: Any, back: Any) -> tuple[int, ...]:
         """How badly an alternative gives a value back. If none is exact, least should be lost."""
@@ -210,10 +207,26 @@ class Tagged(Choice):
         return readings[0] if purpose.is_legacy else _fullest(readings, data)
 
 
+def _takes_none(codec: Codec) -> bool:
+    """Whether an alternative allows None, by itself or through a direct member."""
+    parts = [codec]
+    if isinstance(codec, Scalar | Choice):
+        parts += codec.children()
+    scalars = [part for part in parts if isinstance(part, Scalar)]
+    return any(scalar.allows(kinds.NoneType, kinds.AnyType) for scalar in scalars)
+
+
 def _fullest(readings: list[Any], data: Any) -> Any:
-    """The first reading of untagged data, unless it loses what another one keeps."""
+    """The first reading of untagged data, unless it loses what another one keeps.
+
+    A reading may differ from the data without loss, as a UUID does from its text. So the two
+    types that accept data which are not theirs are named here.
+    """
     first = readings[0]
     if type(first) is dict:  # a TypedDict leaves out the keys that it does not declare
         return max((reading for reading in readings if type(reading) is dict), key=len)
+    # pydantic reads "ab" as the `Iterable[str]` ["a", "b"].
     is_spelled_out = type(data) is str and type(first) is list and first == list(data)
-    return data if is_spelled_out and str in map(type, readings) else first
+    if is_spelled_out and str in map(type, readings):
+        return data
+    return first

@@ -16,7 +16,7 @@ from collections import OrderedDict
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, Final, get_origin
+from typing import Any, Final, TypeAlias, get_origin
 
 from msgspec import UNSET, ValidationError
 
@@ -35,10 +35,12 @@ from pyraft_fast.machines._values.iterators import drained, listed
 from pyraft_fast.machines._values.plain import decode, encode, from_json, plain
 from pyraft_fast.machines._values.purpose import ANSWER, INNER_ARGUMENT, RETURN, SHOW, Purpose
 from pyraft_fast.machines._values.rare_codecs import Tagged
+from pyraft_fast.machines._values.records import RecordField
 
 EXACT: Final = "@exact"
 ITERABLES: Final = (Iterable, Generator)
 REFUSALS: Final = (ValidationError, TypeError, ValueError)
+AliasedField: TypeAlias = tuple[str, RecordField, Codec]  # it starts with pydantic's key for it
 
 
 def is_marked(data: Any) -> bool:
@@ -185,23 +187,36 @@ def _apply_stored(codecs: list[Codec], data: Any) -> None:
         for at, item in enumerate(data):
             _apply_stored([inner for codec in codecs for inner in _at_position(codec, at)], item)
     elif isinstance(data, dict):
-        fields = [
-            (models.aliases_of(codec.cls).get(field.name, field.name), field, inner)
-            for codec in codecs
-            if isinstance(codec, RecordCodec)
-            for field, inner in codec.fields
-        ]
+        fields = _fields_by_alias(codecs)
         items = [codec.item for codec in codecs if isinstance(codec, MapCodec)]
-        declared = {name for name, _, _ in fields}
-        for name, field, inner in () if items else fields:  # a dict's keys must stay
-            if name in data:
-                continue
-            if field.own_name and field.stored_name in data.keys() - declared:
-                data[name] = data.pop(field.stored_name)
-            elif field.missing is not UNSET:
-                data[name] = plain(inner.lower(field.missing, SHOW))
+        if not items:  # otherwise it may be a dict, whose keys must stay
+            _supply_fields(fields, data)
         for key, item in data.items():
-            _apply_stored([*items, *(inner for name, _, inner in fields if name == key)], item)
+            named = [inner for name, _, inner in fields if name == key]
+            _apply_stored([*items, *named], item)
+
+
+def _fields_by_alias(codecs: list[Codec]) -> list[AliasedField]:
+    """The fields of the records among `codecs`."""
+    fields = []
+    for codec in codecs:
+        if isinstance(codec, RecordCodec):
+            aliases = models.aliases_of(codec.cls)
+            for field, inner in codec.fields:
+                fields.append((aliases.get(field.name, field.name), field, inner))
+    return fields
+
+
+def _supply_fields(fields: list[AliasedField], data: dict[str, Any]) -> None:
+    """Fill in each absent field from its stored name, or with its value for older data."""
+    declared = {name for name, _, _ in fields}
+    for name, field, inner in fields:
+        if name in data:
+            continue
+        if field.own_name and field.stored_name in data.keys() - declared:
+            data[name] = data.pop(field.stored_name)
+        elif field.missing is not UNSET:
+            data[name] = plain(inner.lower(field.missing, SHOW))
 
 
 def _at_position(codec: Codec, at: int) -> list[Codec]:
