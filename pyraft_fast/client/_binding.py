@@ -81,12 +81,12 @@ class ClusterBinding:
 
     def begin(self, census: Census) -> None:
         """Bind a new client, unless another thread has just done that. Raises TryAgain."""
-        cluster, rival = favourite(census), favourite(dict(reversed(list(census.items()))))
+        cluster, *rivals = leading_clusters(census)
         if self.cluster.ids:
             return
-        if cluster != rival:  # only the order of the answers would decide
+        if rivals:  # only the order of the answers would decide
             raise TryAgain(
-                f"as many of this client's addresses lead to cluster {cluster} as to {rival}; "
+                f"as many of this client's addresses lead to cluster {cluster} as to {rivals[0]}; "
                 "give it the addresses of one cluster"
             )
         self.cluster.ids.add(cluster)
@@ -143,7 +143,14 @@ def majority(census: Census, addresses: Collection[Address]) -> str:
     return ""
 
 
+def leading_clusters(census: Census) -> list[str]:
+    """The clusters with the most answers, and among those the largest, in the order of answers."""
+    counts = Counter(node.cluster for node in set(census.values()))
+    ranks = {node: (counts[node.cluster], node.member_count) for node in census.values()}
+    best = max(ranks.values())
+    return list(dict.fromkeys(node.cluster for node, rank in ranks.items() if rank == best))
+
+
 def favourite(census: Census) -> str:
     """The cluster with the most answers. A tie goes to the larger one, and then to the first."""
-    counts = Counter(node.cluster for node in set(census.values()))
-    return max(census.values(), key=lambda node: (counts[node.cluster], node.member_count)).cluster
+    return leading_clusters(census)[0]

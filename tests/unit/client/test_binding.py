@@ -172,6 +172,16 @@ def test_a_tie_goes_to_the_larger_cluster() -> None:
     assert favourite(dict(zip(ADDRESSES, nodes, strict=False))) == "old"
 
 
+@pytest.mark.parametrize("order", ["aabb", "abab", "abba"])
+def test_a_tie_is_noticed_in_any_order_of_the_answers(order: str) -> None:
+    census = {
+        Address("127.0.0.1", 5000 + at): NodeIdentity(cluster, cluster, str(at), 3)
+        for at, cluster in enumerate(order)
+    }
+    with pytest.raises(TryAgain, match="cluster a as to b"):
+        ClusterBinding().begin(census)
+
+
 def test_a_cluster_that_gets_groups_is_still_the_same() -> None:
     cluster = ClusterBinding("first").cluster
     assert cluster.recognizes(NodeIdentity("all", "first", "1", 3))
