@@ -8,7 +8,11 @@ import sys
 from typing import Any, Final
 
 # Returns None outside a loop, where the public function would raise on each call from a thread.
-running_loop: Final = asyncio._get_running_loop
+loop_or_none: Final = asyncio._get_running_loop
+# With these, `_commands.running_loop` chooses the loop and the task that a command sees.
+set_running_loop: Final = asyncio._set_running_loop
+enter_task: Final = asyncio._enter_task
+leave_task: Final = asyncio._leave_task
 
 if sys.version_info < (3, 12):
     COROUTINE_MARK: Final = asyncio.coroutines._is_coroutine  # type: ignore[attr-defined]

@@ -2,6 +2,8 @@
 
 A child has none of its parent's threads. A library that hands work to its pool would wait for ever,
 so a migration could not multiply two matrices.
+
+threadpoolctl would do the same as one more dependency, but it does not look into PyTorch's library.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from functools import partial
 from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from pyraft_fast._asyncio_internals import running_loop
+from pyraft_fast._asyncio_internals import loop_or_none
 from pyraft_fast._loggers import get_logger
 from pyraft_fast.errors import (
     HandlerError,
@@ -110,7 +110,7 @@ class _Waker:
         self._is_due = False
 
     def wake(self, waiter: asyncio.Future[None], _: object) -> None:
-        if running_loop() is self.loop:
+        if loop_or_none() is self.loop:
             if not waiter.done():
                 waiter.set_result(None)
             return
@@ -332,7 +332,7 @@ class Future(AwaitableCall[Any]):
         try:
             callback(self)
         except Exception as error:
-            if is_fatal(error) and (loop := running_loop()) is not None:
+            if is_fatal(error) and (loop := loop_or_none()) is not None:
                 # Its work is half done, so the node must stop, as for any other of its callbacks.
                 loop.call_exception_handler({"message": "a callback failed", "exception": error})
             else:

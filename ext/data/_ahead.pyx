@@ -14,7 +14,7 @@ from cpython.object cimport PyObject
 from cpython.unicode cimport PyUnicode_GET_LENGTH, PyUnicode_READ_CHAR
 
 cdef extern from "Python.h":
-    Py_ssize_t refs_of "Py_REFCNT"(PyObject* value)
+    Py_ssize_t touch "Py_REFCNT"(PyObject* value)  # loads its cache line; the count is ignored
 
 cdef extern from "dict_ahead.h":
     bint DICT_AHEAD
@@ -73,7 +73,7 @@ cdef int look_up(dict data, const Sought* sought) except -1:
         for position in range(sought.count):
             value = PyDict_GetItemWithError(data, <object> sought.keys[position])
             if value != NULL:
-                sum += refs_of(value)
+                sum += touch(value)
     except Exception:  # from another key's __eq__; the handler will get it, too
         pass
     _warmth += sum

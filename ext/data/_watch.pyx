@@ -124,6 +124,21 @@ cdef inline PyObject *attributes_of(PyObject *owner) noexcept:
     return NULL if place == NULL else place[0]
 
 
+cdef check_attribute_dicts():
+    """We must find an object's dict, and its version must change with it, if it has one."""
+    sample = type("Sample", (), {})()
+    sample.field = 1
+    cdef PyObject *found = attributes_of(<PyObject *>sample)
+    attributes = vars(sample)
+    cdef uint64_t version = version_of(<PyObject *>attributes)
+    sample.field = 2
+    if found != <PyObject *>attributes or (version and version_of(found) == version):
+        raise ImportError("pyraft-fast cannot watch attributes; use a supported CPython")
+
+
+check_attribute_dicts()
+
+
 cdef bint is_among_parts(PyObject *attributes, Probe *probe) noexcept:
     """Whether an object's dict is one of its parts. Python 3.13 lists only the values in it."""
     if probe.kind == PARTS:
@@ -237,7 +252,11 @@ cdef class Watched:
 @cython.final
 @cython.internal
 cdef class Plan:
-    """The probes of many values for one index, side by side, so that they are quick to check."""
+    """The probes of many values for one index, side by side, so that they are quick to check.
+
+    A command that holds n values and makes a query for each has n * n of them to compare. Asking
+    each `Watched` instead makes such a command six times as slow at n = 1,000.
+    """
 
     cdef Step *steps
     cdef Py_ssize_t size, capacity

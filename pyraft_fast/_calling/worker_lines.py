@@ -27,7 +27,7 @@ from math import inf
 from typing import Any, Final
 from weakref import WeakValueDictionary, finalize
 
-from pyraft_fast._asyncio_internals import running_loop
+from pyraft_fast._asyncio_internals import loop_or_none
 from pyraft_fast._calling import objects
 from pyraft_fast._calling.answers import decode_resp
 from pyraft_fast._calling.failures import OURS, failure_of
@@ -86,7 +86,7 @@ class WorkerLine:
             self._in_loop(loop.add_reader, self.fd, self._on_readable)
 
     def _in_loop(self, function: Callable[..., object], *arguments: object) -> None:
-        if self.loop is running_loop():
+        if self.loop is loop_or_none():
             function(*arguments)
         elif self.loop is not None:
             soon(self.loop, function, *arguments)
@@ -267,7 +267,7 @@ class WorkerLines:
 
     def send(self, call: PendingCall, message: list[Any], blocks: bool) -> None:
         """Make an attempt. With `blocks`, this thread is about to wait for the answer."""
-        loop = running_loop()
+        loop = loop_or_none()
         try:
             if blocks and not call.operation.kind.waits and self._has_room():
                 self._pooled().send(call, message, False)

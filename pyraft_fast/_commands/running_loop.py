@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import sys
 import threading
-from asyncio import _enter_task, _get_running_loop, _leave_task, _set_running_loop, current_task
+from asyncio import current_task
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
+
+from pyraft_fast._asyncio_internals import enter_task, leave_task, loop_or_none, set_running_loop
 
 T = TypeVar("T")
 
@@ -24,22 +26,22 @@ _hidden_tasks: Final[dict[int, Any]] = {}  # by the id of their loop, which runs
 
 def _set_loop_and_task(loop: Any) -> None:
     """From Python 3.14 on, a thread has one current task, and no other can run while it is set."""
-    running = _get_running_loop()
+    running = loop_or_none()
     if running is not None and (task := current_task(running)) is not None:
-        _leave_task(running, task)
+        leave_task(running, task)
         _hidden_tasks[id(running)] = task
-    _set_running_loop(loop)
+    set_running_loop(loop)
     task = _hidden_tasks.pop(id(loop), None)
     if task is not None:
-        _enter_task(loop, task)
+        enter_task(loop, task)
 
 
-set_loop: Final = _set_loop_and_task if sys.version_info >= (3, 14) else _set_running_loop
+set_loop: Final = _set_loop_and_task if sys.version_info >= (3, 14) else set_running_loop
 
 
 def with_loop(loop: Any, function: Callable[..., T], *arguments: Any) -> T:
     """Call a function as if this loop were running, or with None, as if no loop were."""
-    running = _get_running_loop()
+    running = loop_or_none()
     try:
         set_loop(loop)
         return function(*arguments)
@@ -53,7 +55,7 @@ class HiddenLoop(threading.local):
     loop: Any = None
 
     def hide(self) -> None:
-        self.loop = _get_running_loop()
+        self.loop = loop_or_none()
         set_loop(None)
 
     def restore(self) -> None:

@@ -6,7 +6,7 @@ from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 from pyraft_fast.machines._values.value_type cimport ValueType
 
-cdef object PROGRAM, MISSING, _get_running_loop, set_loop, new_context, setcontext
+cdef object PROGRAM, MISSING, loop_or_none, set_loop, new_context, setcontext
 
 
 cdef class GapScreen:

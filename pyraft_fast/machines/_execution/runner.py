@@ -6,7 +6,6 @@ exception at any earlier point leaves the state untouched.
 
 from __future__ import annotations
 
-from asyncio import _get_running_loop
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
@@ -14,6 +13,7 @@ from decimal import setcontext
 from itertools import chain, repeat
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._asyncio_internals import loop_or_none
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
 from pyraft_fast._commands.running_loop import set_loop
@@ -161,7 +161,7 @@ class CommandRun:
         """Call the method, in a context that is the same in every thread."""
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words, self.transaction.rules)
-        loop = _get_running_loop()  # as in `running_loop.with_loop`, without its cost
+        loop = loop_or_none()  # as in `running_loop.with_loop`, without its cost
         shown = (loop or running_loop.hidden.loop) if self._needs_loop else None
         try:
             if shown is not loop:
@@ -295,7 +295,7 @@ class CommandRun:
         """Whether the command has just asked for the loop that we hid. It gets that from now on."""
         if self._needs_loop or error.args != ("no running event loop",):
             return False
-        if _get_running_loop() is None and running_loop.hidden.loop is None:
+        if loop_or_none() is None and running_loop.hidden.loop is None:
             return False
         self._needs_loop = True
         logger.warning(
