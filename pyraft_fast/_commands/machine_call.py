@@ -1,8 +1,11 @@
 """A call to a machine from Python code: its words, who has made it, and in which trace.
 
-The gate, the queues and the log take any command as a list of words, so a call is such a list too.
-A Redis client's command stays a plain one, and has neither a source nor a trace. Slicing or copying
-a call also gives a plain list, so use `with_words` or `copy_command` for words that stand for it.
+The same call may also come from a Redis client or out of the log, as a plain list with neither a
+source nor a trace. The gate, the queues and the machine run all three with the same code, so a
+`MachineCall` is a list too, and the functions here take any command.
+
+A slice, `list(call)` and `[*call]` give plain lists. Use `with_words` or `copy_command` for words
+that stand for the call. `tests/unit/calling/test_every_way.py` fails if a way loses the trace.
 """
 
 from __future__ import annotations
