@@ -22,8 +22,9 @@ from enum import Enum
 from types import FunctionType, ModuleType
 from uuid import UUID
 
+include "reference_counts.pxi"
+
 cdef extern from "Python.h":
-    Py_ssize_t Py_REFCNT(PyObject *)
     PyTypeObject *Py_TYPE(PyObject *)
     bint PyDict_Check(PyObject *)
     PyObject *PyObject_GenericGetAttr(PyObject *, PyObject *)
@@ -121,6 +122,21 @@ cdef inline bint differs(Probe *probe) except -1:
 cdef inline PyObject *attributes_of(PyObject *owner) noexcept:
     cdef PyObject **place = _PyObject_GetDictPtr(owner)
     return NULL if place == NULL else place[0]
+
+
+cdef check_attribute_dicts():
+    """We must find an object's dict, and its version must change with it, if it has one."""
+    sample = type("Sample", (), {})()
+    sample.field = 1
+    cdef PyObject *found = attributes_of(<PyObject *>sample)
+    attributes = vars(sample)
+    cdef uint64_t version = version_of(<PyObject *>attributes)
+    sample.field = 2
+    if found != <PyObject *>attributes or (version and version_of(found) == version):
+        raise ImportError("pyraft-fast cannot watch attributes; use a supported CPython")
+
+
+check_attribute_dicts()
 
 
 cdef bint is_among_parts(PyObject *attributes, Probe *probe) noexcept:
@@ -221,13 +237,13 @@ cdef class Watched:
         cdef Py_ssize_t at
         cdef PyObject *attributes
         cdef PyObject *value = <PyObject *>self.value
-        if Py_REFCNT(value) > OWN_REFERENCES + self.is_remembered or self.is_too_deep:
+        if refs_of(value) > OWN_REFERENCES + self.is_remembered or self.is_too_deep:
             return True
         for at in range(self.size):
-            if self.probes[at].owner != value and Py_REFCNT(self.probes[at].owner) > OWN_REFERENCES:
+            if self.probes[at].owner != value and refs_of(self.probes[at].owner) > OWN_REFERENCES:
                 return True
             attributes = attributes_of(self.probes[at].owner)  # it may have kept `vars(order)`
-            if attributes != NULL and Py_REFCNT(attributes) > 1:
+            if attributes != NULL and refs_of(attributes) > 1:
                 if not is_among_parts(attributes, &self.probes[at]):  # or it has its own probe
                     return True
         return False
@@ -236,7 +252,11 @@ cdef class Watched:
 @cython.final
 @cython.internal
 cdef class Plan:
-    """The probes of many values for one index, side by side, so that they are quick to check."""
+    """The probes of many values for one index, side by side, so that they are quick to check.
+
+    A command that holds n values and makes a query for each has n * n of them to compare. Asking
+    each `Watched` instead makes such a command six times as slow at n = 1,000.
+    """
 
     cdef Step *steps
     cdef Py_ssize_t size, capacity

@@ -23,6 +23,7 @@ cdef bint _is_plain(value) noexcept
 cdef class Connection(Origin):
     cdef object __weakref__
     cdef public Front front
+    cdef readonly object permissions, watching
     cdef public long long id
     cdef readonly ClientInfo info
     cdef readonly InputBuffer input
@@ -50,6 +51,7 @@ cdef class Connection(Origin):
     cdef int _fd
     cdef bint _may_be_queued
 
+    cdef count_input(self, Py_ssize_t size)
     @cython.locals(full=bint, want=bint)
     cdef _update_reading(self)
     @cython.locals(is_plain=bint)
