@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from pyraft_fast._commands.pending import Pending
 from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.results import StoreChange, store_change
 from pyraft_fast._native._keyspace import asked, get_untracked
@@ -460,7 +459,7 @@ class StoreView:
             if transaction.in_direct_read():
                 raise NeedsServingThread
             wanted = None if getattr(self, "is_iterated", False) else name
-            error.__cause__ = Pending(transaction.default_writer.request(self, wanted))
+            transaction.default_writer.request(self, wanted)
         raise transaction.deferred(error)
 
     def assign(self, name: str, value: Any) -> None:

@@ -1,4 +1,4 @@
-"""Stores the defaults that reads on this node are waiting for.
+"""Stores the defaults for which reads on this node have got TRYAGAIN.
 
 Release 2 adds `id: UUID = field(default_factory=uuid4)`. Nobody can tell whether a factory gives
 the same value twice, so a read may see its result only once that is stored. The leader fills all
@@ -9,11 +9,10 @@ sends the items that its reads need through the log. If two nodes do, the first 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Generator, Iterator
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterator
+from typing import Any, Final
 
 from pyraft_fast._commands.upgrades import MIGRATE, MigrationHost
-from pyraft_fast.future import Future
 from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._versions.catalog import stored_version
 from pyraft_fast.machines._versions.completion import is_unchanged, pages
@@ -24,42 +23,34 @@ LOST_SECONDS: Final = 2.0  # after which a proposed entry counts as lost
 ITEMS_PER_ENTRY: Final = 100  # that a pass over a whole store fills for the cost of one entry
 
 
-class Request(NamedTuple):
-    """Items of one store, and the future of the reads that wait for them."""
-
-    names: set[str]
-    done: Future
-
-
 class DefaultWriter:
     """Proposes the completed items of one node. Loop thread only."""
 
     def __init__(self, cluster: MigrationHost) -> None:
         self._cluster = cluster
         # These are by the id of the view.
-        self._requests: dict[int, Request] = {}  # that have not begun
-        self._passes: dict[int, Future] = {}  # over whole stores
+        self._requests: dict[int, set[str]] = {}  # the names of items, until their job begins
+        self._passes: set[int] = set()  # over whole stores
         self._entries: Counter[int] = Counter()  # for single items, since the last pass
 
-    def request(self, view: StoreView, name: str | None) -> Future:
-        """Have an item completed, or with None, all of them. The future says if that worked."""
+    def request(self, view: StoreView, name: str | None) -> None:
+        """Have an item completed, or with None, all of them."""
         if name is None:
-            return self._request_all(view)
+            self._request_all(view)
+            return
         if id(view) not in self._requests:
-            self._requests[id(view)] = Request(set(), Future((DEFAULTS_STEP,)))
+            self._requests[id(view)] = set()
             self._start(self._store_requested(view))
             self._entries[id(view)] += 1
             # A read of 10,000 items must not need as many entries, one after the other.
             if self._entries[id(view)] > 1 + len(view.data) // ITEMS_PER_ENTRY:
                 self._request_all(view)
-        self._requests[id(view)].names.add(name)
-        return self._requests[id(view)].done
+        self._requests[id(view)].add(name)
 
-    def _request_all(self, view: StoreView) -> Future:
+    def _request_all(self, view: StoreView) -> None:
         if id(view) not in self._passes:
-            self._passes[id(view)] = Future((DEFAULTS_STEP,))
+            self._passes.add(id(view))
             self._start(self._store_all(view))
-        return self._passes[id(view)]
 
     def _start(self, job: Iterator[None]) -> None:
         """Run a job later, since nothing may be proposed while a command runs."""
@@ -74,19 +65,17 @@ class DefaultWriter:
         self._cluster.loop.call_later(POLL_SECONDS, self._resume, job)
 
     def _store_requested(self, view: StoreView) -> Iterator[None]:
-        names, done = self._requests.pop(id(view))
-        is_stored = yield from self._store(view, sorted(names))
-        self._cluster.loop.call_later(POLL_SECONDS, done.set, is_stored)
+        yield from self._store(view, sorted(self._requests.pop(id(view))))
 
     def _store_all(self, view: StoreView) -> Iterator[None]:
-        is_stored = yield from self._store(view, list(dict.keys(view.data)))
+        yield from self._store(view, list(dict.keys(view.data)))
         del self._entries[id(view)]
-        self._cluster.loop.call_later(POLL_SECONDS, self._passes.pop(id(view)).set, is_stored)
+        self._passes.remove(id(view))
 
-    def _store(self, view: StoreView, names: list[str]) -> Generator[None, None, bool]:
-        """Send one page at a time. Returns False if one has not taken effect."""
+    def _store(self, view: StoreView, names: list[str]) -> Iterator[None]:
+        """Send one page at a time. If one is lost, stop: the next read asks again."""
         if view.conversion is not None:  # the store still has an earlier version's items
-            return False
+            return
         loop, machine = self._cluster.loop, view.title.partition(".")[0]
         version = stored_version(view.transaction.databases, machine)
         for _, title, items in pages(view, names, is_urgent=True):
@@ -96,9 +85,8 @@ class DefaultWriter:
             yield
             while _is_awaited(view, items):
                 if loop.time() > lost_at:
-                    return False
+                    return
                 yield
-        return True
 
 
 def _is_awaited(view: StoreView, items: list[Any]) -> bool:

@@ -18,7 +18,7 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END, SPARE
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
-from pyraft_fast.machines._versions.completion import hashed
+from pyraft_fast.machines._versions.completion import is_unchanged
 from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, swap
@@ -96,8 +96,7 @@ class MigrationSteps:
 
         def put(store: Store) -> None:
             for name, old, new in zip(items[::3], items[1::3], items[2::3], strict=True):
-                stored = store.data.get(name)
-                if old == (hashed(stored) if type(old) is list else stored):
+                if is_unchanged(store.data.get(name), old):
                     store.data.keep(name, new)
 
         self._databases.change(title, MIGRATE, put)
