@@ -2,6 +2,7 @@
 
 
 @cython.final
+@cython.internal
 cdef class WriteNotes:
     """The notes of one run, from `begin` to `end`. Its `node.call`s are not among them."""
 

@@ -10,6 +10,7 @@ cdef enum:
 
 
 @cython.final
+@cython.internal
 cdef class ReadCopies:
     """The copies that the running read handler has got. Only small values are copied."""
 
@@ -40,6 +41,7 @@ cdef class ReadCopies:
 
 
 @cython.final
+@cython.internal
 cdef class MachineCopies:
     """The copies that a machine's running write has got. All are whole, and all are checked."""
 
