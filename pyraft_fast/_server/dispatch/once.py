@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import again, not_wrappable
-from pyraft_fast._commands.envelope import ONCE, inner_command, inner_name
+from pyraft_fast._commands.envelope import ONCE, inner_command, inner_length, inner_name
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words
@@ -67,8 +67,10 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
         return again(answer, words, node.store.now_ms) if isinstance(answer, Wait) else answer
 
     def estimate_reply(node: object, words: Words) -> int:
-        estimator = inside(words).whole.estimate_reply
-        return 0 if estimator is None else estimator(node, inner_command(words))
+        command = inside(words).whole
+        if command.estimate_reply is None or inner_length(words) < command.estimate_least:
+            return 0
+        return command.estimate_reply(node, inner_command(words))
 
     def add_hash(words: list[Any]) -> None:
         store.databases.once.add_hash(words)
