@@ -166,6 +166,9 @@ class Converter(Conversion):
     def stop(self) -> None:
         """See `View`."""
 
+    def restart(self) -> None:
+        """See `View`. The values that were sent for removed items are never moved into place."""
+
     @property
     def left(self) -> int:
         """How many items may still need converting."""
