@@ -25,7 +25,7 @@ class AssignedDict:
     def __init__(self, table: StoredDict, items: dict[Any, Any]) -> None:
         self.table = table
         self.plain = items
-        self.ttls: dict[Any, float | None] = {}  # in seconds
+        self.ttls: dict[Any, float | None] = {}  # in seconds, where the command has stated them
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.plain, name)
@@ -44,7 +44,7 @@ class AssignedDict:
     def set(self, key: Any, value: Any, *, keep_expiry: bool) -> None:
         """Like `Table.set`."""
         if not (keep_expiry and key in self.plain):
-            self.ttls.pop(key, None)
+            self.ttls[key] = None
         self.plain[key] = value
 
     def expire(self, key: Any, seconds: float | None) -> None:
@@ -133,6 +133,7 @@ class Assignments:
                 )
             if value is not table:
                 contents.append((table, _encode(table, value)))
+                _note_lost_expiries(table, value)
         self.undo()
         for table, rows in contents:
             table.clear()
@@ -192,6 +193,16 @@ def _kind(table: StoredDict) -> type[dict[Any, Any]]:
     if isinstance(table, DefaultTable):
         return defaultdict
     return Counter if isinstance(table, CounterTable) else dict
+
+
+def _note_lost_expiries(table: StoredDict, value: StoredDict | AssignedDict) -> None:
+    """Have the table warn if a plain dict replaces items that had a deadline."""
+    if not (isinstance(value, AssignedDict) and table.has_deadlines()):
+        return
+    for key in value.plain.keys() - value.ttls.keys():
+        name = table.name_of(key)
+        if table.stored_deadline(name) is not None and table.was_there(name):
+            table.unstated.add(name)
 
 
 def _encode(table: StoredDict, value: Any) -> list[tuple[str, Any, float | None]]:

@@ -74,6 +74,19 @@ def test_an_assignment_without_a_read_removes_the_expiry_and_warns(caplog):
     assert not expires(run) and "will never expire" in caplog.text
 
 
+@pytest.mark.parametrize("is_stated", [False, True])
+def test_a_filtered_copy_that_replaces_the_table_warns_of_lost_expiries(is_stated, caplog):
+    def drop_guests(m):
+        m.t = {key: user for key, user in m.t.items() if user != "guest"}
+        if is_stated:
+            m.t.set("a", "ann", keep_expiry=False)
+
+    run = expiring("ann")
+    run(drop_guests)
+    assert not expires(run)
+    assert ("will never expire" in caplog.text) != is_stated
+
+
 def test_a_write_that_settles_the_expiry_itself_gets_no_warning(caplog):
     run = expiring(1)
     run(lambda m: (m.t.update(a=2, b=2), m.t.expire("a", 60)))
