@@ -197,6 +197,8 @@ class Copier:
     def _copy_functions(self) -> None:
         """Copy the function libraries (Redis 7 and later), and remove those that have gone."""
         (payload,) = self._source.ask_all([["FUNCTION", "DUMP"]])
+        if isinstance(payload, ReplyError) and self._has_libraries():
+            self._target.refuse(0, FUNCTIONS, f"the source answers {payload}")
         if not isinstance(payload, bytes) or payload == self._functions:
             return
         self._functions = payload
@@ -213,6 +215,11 @@ class Copier:
         self._libraries = names
         if body:
             self._target.put_functions(sealed)
+
+    def _has_libraries(self) -> bool:
+        """Whether the source has any, even if its user may not read them."""
+        info = self._source.ask("INFO", "memory")
+        return re.search(rb"number_of_libraries:[1-9]", info) is not None
 
 
 def _library_names(payload: bytes) -> set[str]:

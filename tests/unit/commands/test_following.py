@@ -63,3 +63,19 @@ def test_only_our_own_nodes_count_as_pyraft_fast(source: ImportSource, tmp_path:
         url = f"redis://127.0.0.1:{node.engine.where.port}"
         with ImportSource(read_url(url)) as ours:
             assert ours.is_pyraft_fast()
+
+
+def test_functions_that_the_user_may_not_read_are_listed(
+    source: ImportSource, redis_client: Any
+) -> None:
+    target = LocalTarget()
+    copier = Copier(source, target, lambda done, total: None)
+    redis_client.function_flush()
+    copier.round()
+    assert not target.refusals
+    redis_client.function_load("#!lua name=a\nredis.register_function('f', function() end)")
+    try:
+        copier.round()
+    finally:
+        redis_client.function_flush()
+    assert "NOPERM" in target.refusals[0, "(functions)"]
