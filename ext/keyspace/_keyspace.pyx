@@ -179,11 +179,17 @@ cdef class Keyspace(GrowingDict):
         return 0
 
     cdef int cool(self, object key) except -1:
-        """Pack the value at `key`, or requeue it if something else refers to it."""
+        """Pack the value at `key`, or requeue it if something else refers to it.
+
+        Only the serving thread packs with Python code. Any other could be interrupted there by a
+        write, and would then store the old contents.
+        """
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL or is_fixed(found) or is_packed(found):
             return 0
-        if refs_of(found) > 1:
+        if refs_of(found) > 1 or (
+            self.tracker.is_other_thread() and is_packed_in_python(<object> found)
+        ):
             self.warm.append(key)
             return 0
         value = <object> found  # hold it, since allocating may run a finalizer
@@ -348,6 +354,8 @@ cdef class Keyspace(GrowingDict):
     def keep(self, key, value, /):
         """Set a key and keep its deadline."""
         self.tracker.check_change(key)
+        if self.tracker.in_write_handler():
+            self.tracker.notes.note_replaced(key, PyDict_GetItemWithError(self, key))
         self.place(key, value)
         if self.tracker.is_recording():
             self.tracker.note_write(key)
@@ -356,6 +364,7 @@ cdef class Keyspace(GrowingDict):
         """A fetched value as a program gets it. Its lists are real ones, which JSON needs.
 
         A write handler replaces the stored deque, as it does on every node. Others get a copy.
+        A deque that it has got stays in place until it returns, since it may still change that.
         """
         cdef KeyTracker tracker = self.tracker
         cdef bint is_writing = tracker.in_write_handler()
@@ -365,6 +374,10 @@ cdef class Keyspace(GrowingDict):
             and len(value) <= PLAIN_LIST_MAX
         )
         expose(self, key, value)
+        if is_writing and not is_list and isinstance(value, deque):
+            tracker.notes.note_long_list(key)
+        elif is_writing and is_list and tracker.notes.had_long_list(key):
+            is_list = not tracker.stored.checker.keeps_long_lists()
         if is_list and is_writing:
             value = list(value)
             self.put(key, value)

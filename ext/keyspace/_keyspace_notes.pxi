@@ -9,11 +9,13 @@ cdef class WriteNotes:
     # new value, False after any other change, or else the digest of the container that was fetched.
     cdef dict touched_keys
     cdef set dropped_expiries  # the keys whose deadlines its assignments have removed, or None
+    cdef set long_lists  # the keys whose lists it has got as deques, or None
+    cdef dict replaced_lists  # key -> a list that a command has replaced, and its copy; or None
     cdef object expiring  # the store, if expired keys were left in it when the run began
 
     cdef inline int begin(self, bint has_outcome, object expiring) except -1:
         self.touched_keys = {} if has_outcome else None
-        self.dropped_expiries = None
+        self.dropped_expiries = self.long_lists = None
         self.expiring = expiring
         return 0
 
@@ -41,6 +43,25 @@ cdef class WriteNotes:
     cdef int note_clear(self) except -1:
         if self.touched_keys is not None:
             self.touched_keys = {_nothing: False}
+        return 0
+
+    cdef int note_long_list(self, object key) except -1:
+        if self.long_lists is None:
+            self.long_lists = set()
+        self.long_lists.add(key)
+        return 0
+
+    cdef inline bint had_long_list(self, object key) except -1:
+        return self.long_lists is not None and key in self.long_lists
+
+    cdef int note_replaced(self, object key, PyObject* old) except -1:
+        """A command's function stores a deque in place of a list, which the handler may hold."""
+        if old is NULL or kind_of(old) != &PyList_Type:
+            return 0
+        held = <list> old
+        if self.replaced_lists is None:
+            self.replaced_lists = {}
+        self.replaced_lists[key] = held, held.copy()
         return 0
 
     cdef int note_dropped_expiry(self, object key) except -1:

@@ -117,6 +117,12 @@ cdef object packed_text(object text):
     return _pack(_codes[str], text) if is_text(text) else text
 
 
+cdef bint is_packed_in_python(object value) except -1:
+    """Whether `packed_alone` runs Python code after it has begun to copy the contents."""
+    cdef int form = form_of(value)
+    return form == FORM_TREE or (form == FORM_RUN and len(value) >= LONG_MIN)
+
+
 cdef object packed_alone(object value):
     """Pack a collection that only the keyspace refers to. Returns None if that is impossible."""
     cdef Py_ssize_t cost = PACKED_COST_MAX

@@ -13,7 +13,7 @@ cdef enum:
     RECORD_VALUES_MAX = 4096  # at all depths; such a container takes microseconds to check in full
     RECORD_LENGTH_MAX = 1024  # of each list or dict in it, so that a long one is known at once
     NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
-    PLACES_MAX = 1 << 17  # shared containers visited before we assume a cycle
+    PLACES_MAX = 1 << 17  # visits to shared containers; nested ones multiply when they are copied
     UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
 
 
@@ -52,7 +52,8 @@ cdef class StoredContainers:
     cdef readonly object words
     cdef object checker
     cdef object handler  # its name
-    cdef Py_ssize_t places  # shared containers visited so far
+    cdef Py_ssize_t places  # visits that count against PLACES_MAX
+    cdef set shared_ids  # of the shared containers visited so far, or None
     cdef bint is_shared  # a container appears to be shared
     cdef bint is_partial  # a container is too large for `fits` or a digest to see all of it
     cdef bint takes_enums  # without a checker to ask
@@ -80,6 +81,8 @@ cdef class StoredContainers:
             if has_lifetimes(value):
                 value = dict(value)
             is_new = value is not self.taken
+            if self.surveys:  # older levels go on counting from the last value
+                self.reset_places()
             if not is_new or self.fits(value, 0, True):
                 self.placed[key] = is_new
                 return value
@@ -189,13 +192,33 @@ cdef class StoredContainers:
             if kind == PLAIN:
                 continue
             if refs_of(<PyObject*> one) > holders or has_lifetimes(one):
-                self.places += 1
-                self.is_shared |= type(one) is not tuple or has_holder(one)
+                self.note_shared(one)
             elif self.checker is not None:
                 hide_from_collector(one)
             if not self.fits(one, depth + 1, whole):
                 return False
         return True
+
+    cdef int note_shared(self, object container) except -1:
+        """`fits` has met a container that something else refers to, such as the key's old value."""
+        cdef bint needs_copy = type(container) is not tuple or has_holder(container)
+        self.is_shared |= needs_copy
+        if not self.surveys or (needs_copy and self.is_revisited(container)):
+            self.places += 1
+        return 0
+
+    cdef bint is_revisited(self, object container) except -1:
+        address = <size_t> <void*> container
+        if self.shared_ids is None:
+            self.shared_ids = set()
+        if address in self.shared_ids:
+            return True
+        self.shared_ids.add(address)
+        return False
+
+    cdef inline void reset_places(self) noexcept:
+        self.places = 0
+        self.shared_ids = None
 
     cdef int nature_in(self, object held) except -1:
         """WRONG if any element is, otherwise HOLDER if any is a container, otherwise PLAIN."""
@@ -331,7 +354,7 @@ cdef class StoredContainers:
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
         if found == NULL or is_fixed(found) or is_packed(found):
             return PLAIN
-        self.places = 0
+        self.reset_places()
         self.is_shared = is_placed and refs_of(found) > 1
         self.is_partial = self.has_enums = False
         if not self.fits(<object> found, 0, is_new):
@@ -423,6 +446,8 @@ cdef class WriteHandler:
         self.tracker.end_handler()
         if self.tracker.notes.dropped_expiries is not None:
             self.check_expiries()
+        if self.tracker.notes.replaced_lists is not None:
+            self.check_replaced_lists()
         refusal = None
         try:
             if stored.placed or stored.fetched or stored.unsurveyed:
@@ -442,10 +467,18 @@ cdef class WriteHandler:
             if touched:
                 changes = changed_keys(touched, stored, self.data, self.deadlines)
                 self.outcome.word += changes
-            stored.words = None
+            stored.words = stored.shared_ids = None
             if (changes or has_written) and refusal is not None:
                 self.checker.note_kept_changes(refusal)
         return changes != 0 or has_written
+
+    cdef int check_replaced_lists(self) except -1:
+        """Also let go of them, or their records would count as shared."""
+        replaced_lists, self.tracker.notes.replaced_lists = self.tracker.notes.replaced_lists, None
+        for key, (held, elements) in replaced_lists.items():
+            if PyDict_GetItemWithError(self.data, key) != <PyObject*> held:
+                self.checker.warn_if_changed(held, elements)
+        return 0
 
     cdef int check_expiries(self) except -1:
         """Warn if an assignment has removed a deadline, and the handler has set no new one."""
@@ -463,13 +496,17 @@ cpdef bint storable(value) except -1:
 
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
-def storable_with_enums(value, /):
-    """Like `storable`, but the members of str and int enums count as their values."""
+def storable_with_enums(value, /, bint surveys=True):
+    """Like `storable`, but the members of str and int enums count as their values.
+
+    A log entry must pass the `surveys` of its store, which depends on the level.
+    """
     cdef int kind = nature(value)
     if kind != HOLDER:
         return kind == PLAIN or is_enum(value)
     cdef StoredContainers stored = StoredContainers()
     stored.takes_enums = True
+    stored.surveys = surveys
     return stored.fits(value, 0, True)
 
 

@@ -12,6 +12,7 @@ only on its words and the data.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from pyraft_fast._commands.state.copies import copy_other
@@ -109,9 +110,10 @@ class FullChecks:
     def prune(self, store: Database) -> list[Key]:
         """Remove the values that make snapshots fail from a database, and return their keys."""
         keys = []
+        is_storable = partial(storable_with_enums, surveys=store.tracker.stored.surveys)
         for key, value in list(dict.items(store.data)):  # packed values can all be stored
             if fault := snapshot_fault(value):
-                strip(value, storable_with_enums, 0, ())
+                strip(value, is_storable, 0, ())
                 name = name_of(store, key)
                 logger.error("%s: %s; it was removed to allow a snapshot", name, fault)
                 self.faults.pop((store.number, key), None)

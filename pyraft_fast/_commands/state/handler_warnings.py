@@ -36,6 +36,10 @@ SHARED_PART: Final = (
     "has used {0}, in which a list or dict was also held elsewhere. It is a copy now, but a change "
     "in the last moments may have reached both places. Store copy.deepcopy(part) instead"
 )
+REPLACED_LIST: Final = (
+    "changed a list after a command's function had replaced it, so that change was not stored. "
+    "Run the command with node.call, or fetch the list from node.data again"
+)
 INNER_TRUE: Final = (
     "answered with True inside a list or dict, which a Redis client gets as 'OK'. To send "
     "booleans, return raft.with_booleans(answer)"

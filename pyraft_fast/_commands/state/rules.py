@@ -76,3 +76,4 @@ LAZY_EXPIRY: Final = 9  # a write handler removes only those expired keys that i
 INDEXED_SCANS: Final = 9  # a script's SCAN pages through the live keys instead of a copy
 FLUSHED_TABLES: Final = 9  # a machine's dict that was cleared is emptied at once, not item by item
 VACATED_SLOTS: Final = 9  # Schedule forgets the time of a job that is moved or cancelled
+HELD_LONG_LISTS: Final = 9  # a list that a handler has got as a deque stays one until it returns

@@ -5,7 +5,9 @@ from __future__ import annotations
 import copy
 import gc
 import json
+import sys
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from random import Random
 from typing import Any
 
@@ -16,7 +18,7 @@ from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.watches import Watch
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._entry import Packed, packed, unpacked
 from tests.support.samples import sample
@@ -360,3 +362,33 @@ def test_programs_see_the_same_whatever_lies_packed(seed: int) -> None:
             digest = store.tracker.digest.end("do", store.data, store.deadlines)
             seen.append((str(answer).split(" at 0x")[0], digest, snapshot_of(store)))
         assert seen[0] == seen[1] == seen[2], f"turn {turn}"
+
+
+@pytest.mark.parametrize("kind", [ExpiringHash, RedisList])
+def test_a_write_survives_a_reader_that_was_about_to_pack_its_key(kind: type) -> None:
+    store = Store()
+    data = store.data
+    data.pack(1)
+    data["other"] = {"a": "b"}
+    if kind is ExpiringHash:
+        store.load_thawed("key", ExpiringHash.of_flat([0, 0, 10**14]), None)
+    else:
+        data["key"] = RedisList([0] * 5000)
+    store.tracker.reserve(lambda: False)
+    writes = 0
+
+    def write(frame: object, event: str, argument: object) -> None:
+        """The serving thread can get its turn whenever the reader runs Python code."""
+        nonlocal writes
+        if event == "return":
+            writes += 1
+            data.live("key")[0] = writes
+
+    def read() -> None:
+        sys.setprofile(write)
+        data.get("other")
+        sys.setprofile(None)
+
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(read).result()
+    assert data["key"][0] == writes

@@ -2,15 +2,19 @@
 
 import datetime
 import enum
+import json
 import tracemalloc
+from contextlib import nullcontext
 
 import pytest
 
+from pyraft_fast._commands.data.lists import do_rpush
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.types import LongList, RedisList
 from tests.unit.commands.fake_node import at_level, reloaded
 
+PLACES_MAX = 1 << 17  # as in _keyspace_writing.pxi
 SIZES = [3, 8, 9, 64, 65, 1000, 1024]
 SHAPES = [list, tuple, RedisList, LongList, lambda parts: dict(enumerate(parts))]
 
@@ -129,3 +133,64 @@ def test_a_change_at_the_end_of_a_long_list_does_not_copy_it(node, make):
     finally:
         tracemalloc.stop()
     assert peak_bytes < 2 * length  # a copy takes eight bytes per element
+
+
+@pytest.mark.parametrize("make", [list, LongList])
+def test_very_many_records_can_go_into_a_new_list(node, make):
+    def drop_first(data):
+        old = data.pop("key")
+        data["key"] = make(old[1:])
+
+    node.data["key"] = [{} for _ in range(PLACES_MAX + 3)]
+    run(node, drop_first)
+    assert len(node.data["key"]) == PLACES_MAX + 2
+
+
+def test_a_refused_value_does_not_cost_the_many_records_beside_it(node):
+    node.data["key"] = {"points": [(0, 0)] * (PLACES_MAX + 1), **dict.fromkeys(range(70))}
+    with pytest.raises(TypeError, match="type set"):
+        run(node, lambda data: data["key"].update(tags={"a set"}))
+    assert len(node.data["key"]["points"]) == PLACES_MAX + 1
+
+
+@pytest.mark.parametrize(("level", "is_stored"), [(8, False), (9, True)])
+def test_a_value_whose_copy_would_be_endless_does_not_block_the_next(level, is_stored):
+    node = at_level(level)
+    doubled = []
+    for _ in range(18):
+        doubled = [doubled, doubled]
+    with pytest.raises(TypeError):
+        run(node, lambda data: data.update(key=doubled))
+    with nullcontext() if is_stored else pytest.raises(TypeError):
+        run(node, lambda data: data.update(key={"a": 1}))
+    assert ("key" in node.data) == is_stored
+
+
+@pytest.mark.parametrize(("level", "last"), [(8, "old"), (9, "new")])
+def test_a_list_that_becomes_short_is_still_the_stored_one(level, last):
+    def replace_first(data):
+        jobs = data["jobs"]
+        jobs.pop(0)
+        if data["jobs"]:
+            jobs.append("new")
+
+    node = at_level(level)
+    node.data["jobs"] = LongList(["old"] * 10_001)
+    run(node, replace_first)
+    assert node.run("rpop", "jobs") == last
+    run(node, lambda data: json.dumps(data["jobs"]))
+
+
+@pytest.mark.parametrize("fetches_again", [False, True])
+def test_a_change_to_a_list_that_a_function_has_replaced_is_reported(node, fetches_again, caplog):
+    def push_twice(data):
+        jobs = data["jobs"]
+        do_rpush(node, ["rpush", "jobs", "b"])
+        if fetches_again:
+            jobs = data["jobs"]
+        jobs.append("c")
+
+    node.data["jobs"] = ["a"]
+    run(node, push_twice)
+    assert ("c" in node.data["jobs"]) == fetches_again
+    assert ("that change was not stored" in caplog.text) != fetches_again
