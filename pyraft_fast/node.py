@@ -4,6 +4,10 @@ The node owns everything that user code may touch (`data`, `worker`, callbacks).
 and Raft to its engine: the thread that serves clients and applies the log, backed by the consensus
 process. Any thread may call these methods. However, a handler must not wait for a write on its own
 node; `request` reports that as an error instead of hanging.
+
+Run a node in a `with` or `async with` block, or call `start`, and later `shutdown` and `join`.
+While it runs, only write handlers may change `data`, and they must do the same on every node.
+A machine is a class whose fields are replicated, and whose marked methods are commands.
 """
 
 from __future__ import annotations

@@ -9,7 +9,11 @@
 
 @cython.final
 cdef class KeyListeners:
-    """Call it from the thread that applies the log. Reads in other threads are not reported."""
+    """Register from the thread that applies the log, whose commands are then all reported.
+
+    A read in another thread may be reported too, so a watcher must check that an entry is running.
+    `ask` and `watch` keep the caller's dict, so later changes to it count.
+    """
 
     cdef unsigned long thread
     cdef dict asked  # has the keys that clients are blocked on, or is None

@@ -4,7 +4,11 @@
 @cython.final
 @cython.internal
 cdef class WriteNotes:
-    """The notes of one run, from `begin` to `end`. Its `node.call`s are not among them."""
+    """The notes of one run. Runs do not nest, and `end` must follow even if the handler raises.
+
+    They make the run's *outcome*: a digest of its changes, which is compared between nodes and in
+    a replay. The tracker leaves out what `node.call` does, which counts by its words.
+    """
 
     # For the run's outcome, or None if that is not recorded. A key has True if it was assigned a
     # new value, False after any other change, or else the digest of the container that was fetched.
@@ -43,7 +47,7 @@ cdef class WriteNotes:
 
     cdef int note_clear(self) except -1:
         if self.touched_keys is not None:
-            self.touched_keys = {_nothing: False}
+            self.touched_keys = {_nothing: False}  # stands for all keys
         return 0
 
     cdef int note_long_list(self, object key) except -1:
@@ -64,6 +68,10 @@ cdef class WriteNotes:
             self.replaced_lists = {}
         self.replaced_lists[key] = held, held.copy()
         return 0
+
+    cdef dict take_replaced_lists(self):
+        replaced_lists, self.replaced_lists = self.replaced_lists, None
+        return replaced_lists
 
     cdef int note_dropped_expiry(self, object key) except -1:
         if self.dropped_expiries is None:

@@ -2,7 +2,10 @@
 #
 # The keyspace can refuse `data["a"] = 1`, but does not see `data["a"].append(1)`. So such code gets
 # copies of containers, and an error afterwards if it has changed one. Within a command, a key
-# always gives the same copy.
+# always gives the same copy. A read gets the stored containers of a value beyond READ_COPY_MAX, and
+# its changes to those are not undone.
+#
+# The caller holds the data lock, and calls `end` on the copies even if the code raises.
 
 cdef enum:
     CHECK_EVERY = 16  # one in this many runs of a read handler is checked

@@ -473,9 +473,8 @@ cdef class WriteHandler:
         return changes != 0 or has_written
 
     cdef int check_replaced_lists(self) except -1:
-        """Also let go of them, or their records would count as shared."""
-        replaced_lists, self.tracker.notes.replaced_lists = self.tracker.notes.replaced_lists, None
-        for key, (held, elements) in replaced_lists.items():
+        """Warn of changes to such lists, and drop them, or their records would count as shared."""
+        for key, (held, elements) in self.tracker.notes.take_replaced_lists().items():
             if PyDict_GetItemWithError(self.data, key) != <PyObject*> held:
                 self.checker.warn_if_changed(held, elements)
         return 0

@@ -31,7 +31,7 @@ Ask = Callable[[list[Any]], Future]  # sends the words of a command, and may cha
 
 
 class Proxy:
-    """What a caller has in place of a machine. A test may patch its methods, but not its state."""
+    """A caller's stand-in for a machine. A test may patch its methods, but not its state."""
 
     _kind: type[Machine]
 

@@ -5,6 +5,12 @@ a single `take()` returns the work. Messages that do not depend on the disk are 
 go to the log writer, together with the messages that must wait for them. Committed entries go into
 the ring. Nothing here waits for a peer or the serving process. A leader with followers never waits
 for the disk either; other nodes write small groups in this loop, as long as the disk is fast.
+
+The *ring* is the queue in shared memory that takes committed entries to the serving process. A
+*loan* is a part of the leader's lease, with which a follower reads without asking.
+
+Use the driver only in the consensus process's loop, and call `wake` after giving `raft` an input.
+To stop, call `return_loan`, close the links, call `rest`, wait for `is_published`, and `close`.
 """
 
 from __future__ import annotations

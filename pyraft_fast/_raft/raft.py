@@ -14,6 +14,10 @@ stop:
 - A vote never changes within a term.
 - A committed entry is never truncated.
 - Roles change only as listed in LEGAL.
+
+The caller writes the snapshot, state and entries of each `Work` in the order in which it took them.
+Only when those are synced does it send `send_after_sync`, and report the last entry to `persisted`.
+An *incarnation* is a random number that tells a node from an earlier member with the same id.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ IDENTIFY: Final = ["HELLO", "3", "IDENTITY"]  # every user may send HELLO
 
 
 class NodeIdentity(NamedTuple):
-    """What a node says of itself."""
+    """A node's description of itself."""
 
     cluster: str  # the same in all groups
     group: str  # its Raft cluster; without groups, that is `cluster`

@@ -199,7 +199,7 @@ class ClusterState:
         return cluster if cluster.recognizes(node) else None
 
     def identity_in(self, replies: Sequence[Any]) -> NodeIdentity | None:
-        """What a node has said of itself in a greeting."""
+        """A node's description of itself, from its greeting."""
         return NodeIdentity.from_hello(replies[self._greeting.index(IDENTIFY)])
 
     def is_undisputed(self, member: Address, node: NodeIdentity, replies: Sequence[Any]) -> bool:

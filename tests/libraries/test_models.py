@@ -91,7 +91,7 @@ def box_of(cls: Any) -> Any:
 
 
 def changes_in(cls: Any) -> list[tuple[str, str]]:
-    """What went in and what came out, where they differ. Samples are drawn anew for each use."""
+    """The inputs and outputs, where they differ. Samples are drawn anew for each use."""
     box = box_of(cls)
     with Cluster(box, nodes=1) as cluster:
         came = [cluster[box].put(*pair) for pair in enumerate(samples_of(cls))]

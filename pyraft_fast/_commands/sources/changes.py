@@ -17,7 +17,7 @@ CHANGING_METHODS: Final = frozenset(
     }
 )  # fmt: skip
 LOOKUP_METHODS: Final = frozenset({"get", "items", "setdefault", "values"})  # they copy nothing
-# What follows the name of a function or class in a module that may change it. Most only call it.
+# The text after the name of a function or class in a module that may change it. Most only call it.
 AFTER_DEFINITION: Final = r"\.|\s*=| as |, ['\"]"
 
 

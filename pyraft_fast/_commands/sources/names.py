@@ -28,7 +28,7 @@ from pyraft_fast._commands.sources.modules import (
 FILES_MAX: Final = 2_000  # that count as the program's own
 NODE_MAKERS: Final = ("RaftNode", "make_default_node")
 NODE_CLASS: Final = re.compile(r"class \w+\([^)]*RaftNode")
-# What an expression stands for. A str is the full name of something in a library.
+# The meaning of an expression. A str is the full name of something in a library.
 Target: TypeAlias = Variable | SourceModule | str
 
 
@@ -77,7 +77,7 @@ class Names:
         return _files_checksum(root)
 
     def resolve(self, module: SourceModule, node: ast.AST) -> list[Target]:
-        """What a name such as `FEE` or `rates.FEE` may stand for. Other expressions give []."""
+        """The possible meanings of a name such as `FEE` or `rates.FEE`. Other expressions give []."""
         if node not in self._resolved:
             self._resolved[node] = self._resolve(module, node)
         return self._resolved[node]
@@ -212,7 +212,7 @@ class Names:
         return any(kind.__name__ in NODE_MAKERS for kind in type(value).__mro__)
 
     def node_members(self, name: str) -> Iterator[Place]:
-        """What the program gives its node under this name: in a subclass, or as `node.fee = 3`."""
+        """The program's definitions of a node's attribute: in a subclass, or as `node.fee = 3`."""
         assignment = re.compile(rf"\.{name}\s*=[^=]")
         for module in self._node_makers:
             if not (

@@ -48,7 +48,7 @@ def _order(number: Number) -> tuple[int, str]:
 
 
 class OwnedDatabase(ScannedDatabase, Protocol):
-    """What `Databases` needs of each `Store`, which documents these members."""
+    """The members of `Store` that `Databases` needs. They are documented there."""
 
     outcome: Outcome
     removed: int

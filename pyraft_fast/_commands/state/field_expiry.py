@@ -21,7 +21,7 @@ _SWEEP_SPARE: Final = 64
 
 
 class ObservedDatabase(Database, Protocol):
-    """What the index needs of its `Store`."""
+    """The members of `Store` that the index needs."""
 
     changes: KeyObservers
     watches: Watches

@@ -43,7 +43,7 @@ class Declaration(NamedTuple):
 
 
 class RepairedDatabases(NamedDatabases, Protocol):
-    """What repairs need of `Databases`."""
+    """The members of `Databases` that repairs need."""
 
     full_checks: FullChecks
 

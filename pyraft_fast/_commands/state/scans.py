@@ -40,7 +40,7 @@ _KEYSPACE: Final = object()  # the key under which the keyspace's own index is k
 
 
 class ScannedDatabase(Database, Protocol):
-    """What scans need of their `Store`."""
+    """The members of `Store` that scans need."""
 
     background_jobs: BackgroundJobs
     behaviour: Behaviour

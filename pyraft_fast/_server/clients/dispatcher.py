@@ -2,6 +2,11 @@
 
 It stops taking commands when its `Window` is full, too much output is unread, a command must wait
 for earlier ones, or the node is overloaded. The `Connection` gets the answers.
+
+The gate decides whether a command runs, waits or is refused. A read right behind a write
+*piggybacks* on that write's batch, and runs when the batch is applied.
+
+Loop thread only. The connection must call `pump` again when waiting commands may go on.
 """
 
 from __future__ import annotations

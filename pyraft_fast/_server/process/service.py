@@ -1,4 +1,8 @@
-"""Connects a shard to its front. Everything here runs in the serving loop, and never blocks."""
+"""Connects a shard to its front. Everything here runs in the serving loop, and never blocks.
+
+The shard is this node's replica of the data. The front holds its clients and what they share.
+Call `start` once. After `stop`, keep the loop running until `stopped` is done.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 This is compiled, and the shard's other parts are not. So it calls them only when they have work,
 which each one shows in a field. A turn for a lone SET then runs no interpreted code.
+
+The *ring* is the queue in shared memory that brings committed entries and confirmations of reads.
+The *guard* compares results with other nodes. A *stall* stops before an entry that we cannot run.
+Call `drain` when records arrive, and after a load or a stall. Call `settle` for other answers.
 """
 
 from __future__ import annotations

@@ -94,7 +94,7 @@ def _offer_of(spec: CommandSpec, function: Function, version: int, is_stated: bo
 
 
 def _declarations(function: Function) -> list[object]:
-    """What our decorators say about a handler, since they do not count as its source."""
+    """A handler's options from our decorators, which do not count as its source."""
     spec = declared(function)
     found: list[object] = [bool(spec.in_callers_database)]
     if spec.adapts is not None:

@@ -14,6 +14,11 @@ those behind it begin again.
 While the program sends one write at a time, the idle proposer is *delegated* to its threads. One of
 them may then send the next batch itself, which saves waking the serving thread. The loop takes the
 proposer back before it touches the session.
+
+An *origin* is a sender that awaits answers. A *session* numbers the batches that are given to one
+consensus process. Nothing is sent before `new_session` and `set_serving(True)`. The caller reports
+batches to `applied` in order, repeats `sweep` while any is pending, and calls `drop_session` before
+it closes consensus.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ from pyraft_fast.machines._values.table import Table
 ATOMS: Final = frozenset({str, int, float, bool, bytes, Decimal, UUID, type(None)})
 SEQUENCES: Final = (list, tuple, deque)
 ABSENT: Final = object()
-# What Python and pydantic keep in an instance for themselves.
+# Python's and pydantic's own attributes of an instance.
 BOOKKEEPING: Final = (
     "__dict__",
     "__weakref__",
@@ -43,7 +43,7 @@ Owner: TypeAlias = tuple[type, str] | None
 
 
 class Change(Enum):
-    """What has happened to a part of a value."""
+    """A change to a part of a value."""
 
     CLASS = auto()
     VALUE = auto()
@@ -266,7 +266,7 @@ def _pairs(given: Any, back: Any) -> Iterable[tuple[Any, Any]]:
 
 
 def _attributes(value: Any) -> dict[str, Any]:
-    """What an instance holds besides its fields, its caches and the constants of its class."""
+    """An instance's attributes besides its fields, its caches and the constants of its class."""
     cls: Any = type(value)
     fields = records.attribute_fields(cls) or ()
     found = {name: getattr(value, name) for name in _other_slots(cls) if hasattr(value, name)}

@@ -5,7 +5,7 @@ real fields. So after `self.by_sku = Lookup(self.lines)`, a change through `by_s
 `lines`, however `Lookup` keeps them.
 
 The hook has had its effect on the fields before they were stored, and must not add the tax twice.
-What it edits is undone in place, which leaves all references to those objects valid.
+Its edits are undone in place, which leaves all references to those objects valid.
 """
 
 from __future__ import annotations
@@ -120,7 +120,7 @@ def _may_refer(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
 def _may_stay(assigned: Any, loaded: Any) -> bool:
     """Whether the hook has only copied a field, as in `self.lines = list(self.lines)`.
 
-    What it has derived afterwards refers to the copy.
+    Attributes that it has derived afterwards refer to the copy.
     """
     if assigned is loaded or type(loaded) in IMMUTABLE or type(assigned) is not type(loaded):
         return False
@@ -150,7 +150,7 @@ def _refused_struct(cls: type, error: Exception) -> Any:
 
 
 class Contents:
-    """What the containers and records in some fields hold, before a hook runs."""
+    """The contents of the containers and records in some fields, before a hook runs."""
 
     def __init__(self, fields: dict[str, Any]) -> None:
         self._containers: list[tuple[Any, Any]] = []  # each with a shallow copy

@@ -74,7 +74,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def _bare(path: str) -> str:
-    """What a path and its label have in common; see `places.Step`."""
+    """The common part of a path and its label; see `places.Step`."""
     return re.sub(r"(\[\d+\])+(?=\.)", "", re.sub(r"(?<!keys)\(.*?\)", "", path))
 
 

@@ -1,4 +1,4 @@
-"""What the catalog records about a class.
+"""A class as the catalog records it.
 
 Release 0.8 sees less of some types: to it, `Iterable[Order]` is just "custom". It must be able to
 read the catalog until level 9 begins. So a class has two descriptions, which are the same for most

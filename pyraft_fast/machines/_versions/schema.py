@@ -202,7 +202,7 @@ def _class_names(codec: Codec) -> list[str]:
 
 
 def positions_in(form: ValueType) -> list[dict[str, str]]:
-    """What the tags stand for in those unions of a type that number their alternatives."""
+    """The meanings of the tags in those unions of a type that number their alternatives."""
     unions = (part for part in form.traits.parts if isinstance(part, Tagged))
     return [_positions(union) for union in unions if any("+" in tag for tag in union.alternatives)]
 

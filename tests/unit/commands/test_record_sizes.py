@@ -1,4 +1,4 @@
-"""What a handler stores does not depend on the size of its records, or on the number of keys."""
+"""A handler's data do not depend on the size of its records, or on the number of keys."""
 
 import datetime
 import enum
