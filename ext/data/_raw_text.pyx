@@ -182,13 +182,13 @@ cdef class ValueFilter:
     """Decodes the raw words of a command, except for those that its spec declares as values.
 
     `find(name)` gives the `values` of that spec, or None. A parser applies the filter before anyone
-    sees the command. In the log, a transaction with this offset and name holds several commands.
+    sees the command. In the log, a transaction with this target and name holds several commands.
     """
 
-    def __init__(self, find, long long transaction_offset=0, str transaction_name="", /):
+    def __init__(self, find, long long transaction_target=0, str transaction_name="", /):
         self.find = find
         self.known = {}
-        self.transaction_offset = transaction_offset
+        self.transaction_target = transaction_target
         self.transaction_name = transaction_name
 
     def forget(self):
@@ -212,20 +212,20 @@ cdef class ValueFilter:
             if not first <= at - start < stop or (at - start - first) % step:
                 words[at] = str(words[at])
 
-    cdef int raw_depth(self, long long offset, object name) except -2:
+    cdef int raw_depth(self, long long target, object name) except -2:
         """The depth at which the words of a logged command may have raw texts."""
-        if offset <= 0:
+        if target <= 0:
             return 0
-        if offset == self.transaction_offset and name == self.transaction_name:
+        if target == self.transaction_target and name == self.transaction_name:
             return TRANSACTION_WORDS_DEPTH
         return NO_DEPTH
 
-    cdef int apply_logged(self, long long offset, list words) except -1:
-        if offset <= 0:
+    cdef int apply_logged(self, long long target, list words) except -1:
+        if target <= 0:
             self.apply(words)
             return 0
         for write in words[TRANSACTION_WRITES_AT]:
-            self.apply(write, 1 if type(write[0]) is int else 0)  # it may begin with its offset
+            self.apply(write, 1 if type(write[0]) is int else 0)  # it may begin with its target
         return 0
 
 

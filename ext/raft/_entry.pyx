@@ -9,7 +9,7 @@ A record is a 64-byte little-endian header followed by a payload:
     16 u64 term                                56 u32 count     commands in the payload
     24 u64 time_ms   cluster time              60 u8 kind, u8 version = 1, u16 reserved = 0
 
-The payload of a COMMANDS record is `count` consecutive msgpack arrays [worker offset, word, ...].
+The payload of a COMMANDS record is `count` consecutive msgpack arrays [target, word, ...].
 Other kinds carry one value or nothing. Values are None, bool, int (64 bit), float, str, bytes, list
 and dict. A str is UTF-8 with surrogateescape, so any bytes survive.
 
@@ -174,8 +174,8 @@ cdef class Batch:
     def __len__(self):
         return self.count
 
-    cpdef Py_ssize_t add(self, words, long long offset=0) except -1:
-        """Append a command for the worker at `offset` (a number, not a byte position).
+    cpdef Py_ssize_t add(self, words, long long target=0) except -1:
+        """Append a command for a target; see `_commands.targets`.
 
         Returns the bytes of payload so far.
 
@@ -189,7 +189,7 @@ cdef class Batch:
         try:
             if self.count >= BATCH_COMMANDS_MAX:
                 raise CommandError(f"a batch has at most {BATCH_COMMANDS_MAX} commands")
-            pack_command(&self.out, words, offset)
+            pack_command(&self.out, words, target)
             if self.out.used > self.out.limit:
                 too_large(&self.out)
             self.count += 1
@@ -232,6 +232,6 @@ cdef class Batch:
         return 0
 
 
-cpdef Py_ssize_t add_command(batch, words, long long offset) except -1:
-    """`batch.add(words, offset)` for compiled modules, without a Python call."""
-    return (<Batch?> batch).add(words, offset)
+cpdef Py_ssize_t add_command(batch, words, long long target) except -1:
+    """`batch.add(words, target)` for compiled modules, without a Python call."""
+    return (<Batch?> batch).add(words, target)

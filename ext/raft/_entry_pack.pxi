@@ -364,8 +364,8 @@ cdef int pack(Out* out, object value, int depth) except -1:
     return refuse(out, depth, f"{name_of(value)} cannot be put into the log")
 
 
-cdef inline int pack_command(Out* out, object words, long long offset) except -1:
-    """Append the array [offset, *words]."""
+cdef inline int pack_command(Out* out, object words, long long target) except -1:
+    """Append the array [target, *words]."""
     cdef Py_ssize_t count
     cdef Py_ssize_t number
     cdef object items = words
@@ -379,7 +379,7 @@ cdef inline int pack_command(Out* out, object words, long long offset) except -1
         raise CommandError("a command needs a name")
     out.place[0] = 0
     put_length(out, count + 1, 0x90, 0xDC)
-    put_signed(out, offset)
+    put_signed(out, target)
     for number in range(count):
         out.place[0] = number
         if number >= PySequence_Fast_GET_SIZE(items):

@@ -205,7 +205,7 @@ cdef class CommandDecoder:
             PyBuffer_Release(&self.view)
 
     def take(self, Py_ssize_t count_max, ValueFilter value_filter=None, /):
-        """The next commands, a list of (offset, words), at most `count_max`; empty at the end.
+        """The next commands, a list of (target, words), at most `count_max`; empty at the end.
 
         With a filter, long values stay raw.
         """
@@ -239,7 +239,7 @@ cdef class CommandDecoder:
 
 
 def decode_record(record, /):
-    """All commands of a COMMANDS record: a list of (offset, words). See `CommandDecoder`."""
+    """All commands of a COMMANDS record: a list of (target, words). See `CommandDecoder`."""
     return CommandDecoder(record).take(PY_SSIZE_T_MAX)
 
 

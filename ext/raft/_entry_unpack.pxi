@@ -262,11 +262,11 @@ cdef object take_argument(In* source, object wrap):
 
 
 cdef tuple take_command(In* source, ValueFilter value_filter, object wrap):
-    """One array [offset, word, ...] as (offset, [word, ...]). `wrap` may be None."""
+    """One array [target, word, ...] as (target, [word, ...]). `wrap` may be None."""
     cdef Py_ssize_t lead_at = source.at
     cdef Py_ssize_t count, number
     cdef int lead
-    cdef object offset, word
+    cdef object target, word
     cdef list words
     if lead_at >= source.size:
         ends_early(lead_at)
@@ -284,8 +284,8 @@ cdef tuple take_command(In* source, ValueFilter value_filter, object wrap):
     source.owed -= 1
     source.raw_depth = NO_DEPTH
     source.has_raw = False
-    offset = take(source, 0)
-    if not PyLong_Check(offset) or offset is True or offset is False:
+    target = take(source, 0)
+    if not PyLong_Check(target) or target is True or target is False:
         raise ProtocolError(f"the command at byte {lead_at} has no worker offset")
     words = PyList_New(count - 1)
     for number in range(count - 1):
@@ -295,9 +295,9 @@ cdef tuple take_command(In* source, ValueFilter value_filter, object wrap):
         else:
             word = take_name(source)
             if value_filter is not None:
-                source.raw_depth = value_filter.raw_depth(offset, word)
+                source.raw_depth = value_filter.raw_depth(target, word)
         Py_INCREF(word)
         PyList_SET_ITEM(words, number, word)
     if source.has_raw:
-        value_filter.apply_logged(offset, words)
-    return offset, words
+        value_filter.apply_logged(target, words)
+    return target, words

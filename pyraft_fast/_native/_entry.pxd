@@ -24,4 +24,4 @@ cpdef bytes seal_group(
     list records, u64 incarnation, u64 sequence, u64 offset, u64 start, u64 durable_offset,
     u64 term, str vote, u64 commit,
 )
-cpdef Py_ssize_t add_command(batch, words, long long offset) except -1
+cpdef Py_ssize_t add_command(batch, words, long long target) except -1

@@ -26,12 +26,12 @@ cdef class RawText:
 cdef class ValueFilter:
     cdef object find
     cdef dict known
-    cdef long long transaction_offset
+    cdef long long transaction_target
     cdef str transaction_name
 
     cpdef apply(self, list words, Py_ssize_t start=*)
-    cdef int raw_depth(self, long long offset, object name) except -2
-    cdef int apply_logged(self, long long offset, list words) except -1
+    cdef int raw_depth(self, long long target, object name) except -2
+    cdef int apply_logged(self, long long target, list words) except -1
 
 
 cdef RawText raw_text_in(object owner, const char* data, Py_ssize_t size)

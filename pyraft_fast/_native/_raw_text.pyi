@@ -15,7 +15,7 @@ class ValueFilter:
     def __init__(
         self,
         find: Callable[[str], Any],
-        transaction_offset: int = 0,
+        transaction_target: int = 0,
         transaction_name: str = "",
         /,
     ) -> None: ...

@@ -77,7 +77,7 @@ class Names:
         return _files_checksum(root)
 
     def resolve(self, module: SourceModule, node: ast.AST) -> list[Target]:
-        """The possible meanings of a name such as `FEE` or `rates.FEE`. Other expressions give []."""
+        """The meanings of a name such as `FEE` or `rates.FEE`. Other expressions give []."""
         if node not in self._resolved:
             self._resolved[node] = self._resolve(module, node)
         return self._resolved[node]
