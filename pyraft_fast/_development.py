@@ -67,7 +67,7 @@ def check_dev_folder(folder: str) -> None:
 
 def is_first_to_log(record: logging.LogRecord) -> bool:
     """A log filter that drops a warning if another node has logged it, with its traceback."""
-    if record.levelno < logging.WARNING:
+    if record.levelno < logging.WARNING or not is_under_dev():  # the environment may have changed
         return True
     text = record.getMessage().removeprefix(f"[{getattr(record, 'node', '')}] ")
     if record.exc_info and (error := record.exc_info[1]) is not None:
