@@ -133,7 +133,7 @@ def test_a_node_stops_at_once_if_a_command_is_left_half_queued(cluster, monkeypa
 
 
 def test_an_error_in_the_callback_of_a_request_stops_the_node(cluster, monkeypatch):
-    def fail(clocks, status):
+    def fail(clocks, status, is_replaying):
         monkeypatch.undo()
         raise MemoryError
 

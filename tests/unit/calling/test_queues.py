@@ -26,11 +26,11 @@ class Stock(Machine):
     @write
     def put(self, row: int) -> None:
         assert MAY_GO_ON.wait(60)
-        self.dispatch_table.append(row)
+        self.rows.append(row)
 
     @read
     def all(self) -> list[int]:
-        return sorted(self.dispatch_table)
+        return sorted(self.rows)
 
 
 @pytest.fixture
