@@ -211,17 +211,16 @@ def test_log_fails_until_a_snapshot_follows_a_repair(tmp_path: Path) -> None:
     assert command("log", tmp_path)[0] == 0
 
 
-def test_only_committed_entries_of_a_node_count(tmp_path: Path) -> None:
+def test_only_the_latest_moment_has_the_entries_that_look_uncommitted(tmp_path: Path) -> None:
     wal, _ = Wal.open(str(tmp_path), "1", cluster=7, incarnation=1, segment_bytes=65536)
     wal.append(HardState(1, "", 0), [entry(index) for index in range(1, 11)])
     wal.append(HardState(1, "", 8), [])
     wal.sync()
     wal.close()
-    assert moment(tmp_path) == (0, 8)
+    assert moment(tmp_path) == (0, 10)
     past = open_history(str(tmp_path), None)
-    find_moment(past, NEVER, NEVER)
-    (warning,) = past.warnings
-    assert "left out from entry 9 on" in warning and "pyraft-fast recover" in warning
+    assert find_moment(past, NEVER, EPOCH_MS + 1000 * DAY).last == 8
+    assert "left out from entry 9 on" in past.warnings[0] and "without --until" in past.warnings[0]
     with pytest.raises(StorageError, match="the committed log ends at entry 8"):
         moment(tmp_path, 10)
     assert "set k 8\n" in command("log", tmp_path)[1]
