@@ -196,10 +196,10 @@ class HandlerDict(dict[str, Any]):
 class Table:
     """Looks up names in a worker's tables, and caches the result until a table changes."""
 
-    __slots__ = ("_find", "_lock", "_made", "_names", "by_spelling")
+    __slots__ = ("_find", "_lock", "_made", "_names", "rows")
 
     def __init__(self, find: Callable[[str], Any], names: Callable[[], Iterable[str]]) -> None:
-        self.by_spelling: dict[str, CommandSpec] = {}  # by name as typed
+        self.rows: dict[str, CommandSpec] = {}  # by name as typed
         # Each spec with what it was made from, so that a change costs only one new spec.
         self._made: dict[str, tuple[list[Any], CommandSpec]] = {}
         self._find = find
@@ -208,7 +208,7 @@ class Table:
 
     def resolve(self, name: str) -> CommandSpec | None:
         """The spec for `name` in any case, or None for unknown names and callbacks."""
-        return self.by_spelling.get(name) or self._resolve(name)
+        return self.rows.get(name) or self._resolve(name)
 
     def _resolve(self, name: str) -> CommandSpec | None:
         low = name.lower()
@@ -223,19 +223,19 @@ class Table:
                     return None
             if entry is None:
                 return None
-            if max(len(self.by_spelling), len(self._made)) >= _CACHED_MAX:
-                self.by_spelling.clear()
+            if max(len(self.rows), len(self._made)) >= _CACHED_MAX:
+                self.rows.clear()
                 self._made.clear()
             parts, made = [id(entry[0]), *entry[1:], declared(entry[0])], self._made.get(low)
             if made is None or made[0] != parts:
                 made = self._made[low] = parts, spec_of(low, entry)
-            self.by_spelling[name] = made[1]
+            self.rows[name] = made[1]
             return made[1]
 
     def forget(self) -> None:
         """Clear the cache after a table has changed."""
         with self._lock:
-            self.by_spelling.clear()
+            self.rows.clear()
 
     def specs(self) -> list[CommandSpec]:
         """Every command, sorted by name."""

@@ -124,6 +124,11 @@ class MachineTransaction:
         self.refuse_nested = _refuse_nested
         self.unreadable = _unreadable
 
+    @property
+    def notes(self) -> object:
+        """The released name of `tracker`."""
+        return self.tracker
+
     def adopt_decimals(self) -> None:
         """From now on, give every command a copy of this thread's decimal context."""
         self.decimals = decimal.getcontext().copy()

@@ -185,9 +185,9 @@ def test_lookups_of_many_spellings_stay_bounded() -> None:
             for place, char in enumerate("zremrangebyscore")
         )
         assert table.resolve(name).name == "zremrangebyscore"
-    assert len(table.by_spelling) <= 8192
+    assert len(table.rows) <= 8192
     assert table.resolve("nosuch") is None
-    assert "nosuch" not in table.by_spelling
+    assert "nosuch" not in table.rows
 
 
 class LineIo:
