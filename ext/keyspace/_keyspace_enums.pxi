@@ -33,8 +33,9 @@ cdef object plain_key(object key):
     cdef bint has_changed = False
     cdef list parts = []
     for part in <tuple> key:
-        parts.append(plain_key(part))
-        has_changed |= parts[-1] is not part
+        plain_part = plain_key(part)
+        parts.append(plain_part)
+        has_changed |= plain_part is not part
     return tuple(parts) if has_changed else key
 
 
