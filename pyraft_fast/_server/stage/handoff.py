@@ -101,4 +101,4 @@ class Handoff:
         pending = self._proposer.returned(number)
         if pending is None:
             return None
-        return Uncomputed(*key, pending.count, pending.code, pending.payload, pending.traces)
+        return pending.as_batch(*key)

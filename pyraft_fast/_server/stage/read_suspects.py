@@ -46,6 +46,7 @@ class ReadSuspects:
         self._suspects = suspects
         self._system = system
         self._announce = announce
+        # `CallSupervisor` holds on to these two, so they are only changed in place.
         self.stuck: dict[str, StuckRead] = {}  # by node
         self.fatal: dict[str, FatalRead] = {}
 

@@ -35,6 +35,7 @@ from pyraft_fast._commands.growth import MEMORY_IS_FULL
 from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
+from pyraft_fast._ipc.pipe import Uncomputed
 from pyraft_fast._limits import (
     ANSWER_SECONDS_MAX,
     LEADERLESS_SECONDS_MAX,
@@ -76,6 +77,12 @@ class StageRequest(Struct, frozen=True):
     code: int
     payload: bytes
     traces: bytes
+
+    def as_batch(self, incarnation: int, start: int, number: int) -> Uncomputed:
+        """These contents as the batch `number` of a node's session."""
+        return Uncomputed(
+            incarnation, start, number, self.count, self.code, self.payload, self.traces
+        )
 
 
 EMPTY_REQUEST: Final = StageRequest(count=0, code=NO_CALLS_CODE, payload=b"", traces=b"")
