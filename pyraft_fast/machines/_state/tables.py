@@ -136,9 +136,7 @@ class StoredDict(StoreView):
         self.plain_parts = _plain_parts(names)
         self._decode_key = msgspec.json.Decoder(names.kind).decode if self.plain_parts else None
         self._plain_name: str | None = None  # of the last such key, which needs no check
-        self.loses_numbers = (
-            bool(names.traits.kinds & {StrType, AnyType}) and not names.traits.has_parts
-        )
+        self.may_change_keys = _may_change_keys(names)
         self.is_simple = form.is_simple
         self.simple_kind = form.kind if form.is_simple else None
         # The machine's attribute for this table.
@@ -207,12 +205,25 @@ class StoredDict(StoreView):
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
         name = names.name(key)
-        if self.loses_numbers and type(key) is int:
-            self.loses_numbers = False  # one warning is enough
-            logger.warning("the key %d of %s will come back as a str", key, self.title)
+        if self.may_change_keys:
+            self._warn_changed_key(key, name)
         if self.spellings is not None and not self.has(name):
             return self.spellings.find(key, name)
         return name
+
+    def _warn_changed_key(self, key: Any, name: str) -> None:
+        try:
+            back = self.key_of(name)
+        except (msgspec.DecodeError, TypeError):
+            return  # `check_write` refuses it
+        if back != key:
+            self.may_change_keys = False  # one warning is enough
+            logger.warning(
+                "the key %.100r of %s will come back as %.100r: declare the keys' exact type",
+                key,
+                self.title,
+                back,
+            )
 
     def _is_plain_tuple(self, key: Any) -> bool:
         kinds = self.plain_parts
@@ -605,6 +616,13 @@ class StoredDict(StoreView):
 
 
 Table.register(StoredDict)
+
+
+def _may_change_keys(names: ValueType) -> bool:
+    """Whether two keys may have one name, as 7 and "7" do in `int | str`."""
+    traits = names.traits
+    takes_any_text = traits.takes_text and StrType in traits.kinds and not traits.is_foreign
+    return takes_any_text or AnyType in traits.kinds
 
 
 def _plain_parts(names: ValueType) -> tuple[type, ...]:

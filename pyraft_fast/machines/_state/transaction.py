@@ -558,7 +558,8 @@ class StoreView:
             if type(old) is bytes and len(old) < len(stored):
                 self.warn_growing(name, value)
         if form.has_fallbacks and before is not None and form.is_misread(before):
-            return form.with_misread(stored, before, without_dropped(form, rewritten(form, before)))
+            before = without_dropped(form, before)
+            return form.with_misread(stored, before, rewritten(form, before))
         return stored
 
     def warn_growing(self, name: str, value: Any) -> None:

@@ -24,7 +24,7 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.differences import Comparison
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import LEGACY_TRIAL, TRIAL, Purpose
+from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_TRIAL, TRIAL, Purpose
 
 MAXLEN: Final = "@maxlen"  # in the first element of a deque that has one
 # The tag of a union inside a union. Release 0.8 took it from Python, which changed it in 3.14.
@@ -40,11 +40,14 @@ class Deque(ItemsCodec):
         self.is_foreign = True
 
     def elements(self, data: Any) -> Any:
-        is_bounded = isinstance(data, list) and data and type(data[0]) is dict and MAXLEN in data[0]
+        first = data[0] if isinstance(data, list | tuple) and data else None
+        is_bounded = type(first) is dict and MAXLEN in first
         return data[1:] if is_bounded else data
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items, maxlen = ItemsCodec.lower(self, value, purpose), getattr(value, "maxlen", None)
+        if maxlen is None and _refuses_lookalikes(purpose) and self.elements(items) is not items:
+            raise TypeError(f"a deque cannot begin with a dict that has {MAXLEN!r}: declare a list")
         is_bare = maxlen is None or (purpose.is_answer and not purpose.has_zones)
         return items if is_bare else [{MAXLEN: maxlen}, *items]
 
@@ -52,6 +55,37 @@ class Deque(ItemsCodec):
         items = self.elements(data)
         made = ItemsCodec.lift(self, items, purpose)
         return made if items is data else deque(made, msgspec.convert(data[0][MAXLEN], int))
+
+
+def _refuses_lookalikes(purpose: Purpose) -> bool:
+    is_input = purpose.is_strict or purpose.is_call
+    return is_input and not (purpose.is_legacy or purpose.is_converted)
+
+
+class UntypedSet(ItemsCodec):
+    """A set with `Any` in its type. Its tuples cannot come back as lists, as they do elsewhere."""
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        items = ItemsCodec.lower(self, value, purpose)
+        if purpose.is_strict and not purpose.is_legacy:
+            try:
+                self.lift(decode(encode(items)), ENCODE)
+            except TypeError:
+                raise TypeError(
+                    "an element would come back with a dict or a list, which a set cannot hold: "
+                    "declare all its types, as in set[Point]"
+                ) from None
+        return items
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        return ItemsCodec.lift(self, _with_tuples(data), purpose)
+
+
+def _with_tuples(data: Any) -> Any:
+    """Dicts stay as they are: a record may have a real list in a field that it does not hash."""
+    if isinstance(data, list | tuple):
+        return tuple(map(_with_tuples, data))
+    return data
 
 
 class Counts(MapCodec):
@@ -184,8 +218,7 @@ class Tagged(Choice):
         return min(flaws, key=flaws.__getitem__)
 
     def member(self, data: Any) -> Codec:
-        is_pair = isinstance(data, list | tuple) and len(data) == 2 and type(data[0]) is str
-        return self._readable.get(data[0] if is_pair else "", self.members[-1])
+        return self._readable.get(data[0] if _is_pair(data) else "", self.members[-1])
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if data is None:
@@ -196,7 +229,9 @@ class Tagged(Choice):
                 if pair[0] in self._readable:
                     return pair[1]
         readings = []
-        if not purpose.is_strict:
+        # A newer release's ("date", "2027-05-01") must not pass for a `list[str]`.
+        is_tagged = purpose.is_stored and not purpose.is_answer and _is_pair(data)
+        if not (purpose.is_strict or is_tagged):
             for codec in self.alternatives.values():
                 with contextlib.suppress(ValidationError):
                     readings.append(codec.lift(data, purpose))
@@ -205,6 +240,10 @@ class Tagged(Choice):
         if not purpose.is_text and type(data) in map(type, readings):
             return data  # a Python string stays one
         return readings[0] if purpose.is_legacy else _fullest(readings, data)
+
+
+def _is_pair(data: Any) -> bool:
+    return isinstance(data, list | tuple) and len(data) == 2 and type(data[0]) is str
 
 
 def _takes_none(codec: Codec) -> bool:

@@ -50,9 +50,17 @@ class ReadBack:
         self, way: Way, value: Any, read: Callable[[Any], Any], encoded: Any, before: Any = None
     ) -> None:
         """Compare a value with `read(encoded)`. `before` is the stored form that it came from."""
-        # Whoever reads the value reports it if that fails, and a program's `__eq__` may raise.
-        with suppress(Exception):
-            comparison = Comparison(value, read(encoded), counts_set=way is Way.ARGUMENT)
+        try:
+            back = read(encoded)
+        except Exception as error:
+            if way is Way.STATE:  # the receiver of an argument or answer reports it at once
+                self._place.warn_once(
+                    "a stored value cannot be read back (%s): declare the type of each part",
+                    type(error).__name__,
+                )
+            return
+        with suppress(Exception):  # a program's `__eq__` may raise
+            comparison = Comparison(value, back, counts_set=way is Way.ARGUMENT)
             derived = []
             for difference in comparison.differences:
                 if _is_derived(difference):

@@ -77,6 +77,7 @@ from pyraft_fast.machines._values.rare_codecs import (
     DefaultMap,
     Deque,
     Tagged,
+    UntypedSet,
     respelled,
 )
 from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
@@ -503,7 +504,10 @@ def _collection(origin: Any, item: Codec) -> Codec:
         return Deque(item)
     if origin is Counter:
         return Counts(item)
-    return ItemsCodec(COLLECTIONS[origin], item)
+    cls = COLLECTIONS[origin]
+    if cls in (set, frozenset) and any(type(part) is Anything for part in item.bare.walk(set())):
+        return UntypedSet(cls, item)
+    return ItemsCodec(cls, item)
 
 
 def _checks(codec: Codec, is_legacy: bool) -> list[Check]:

@@ -493,7 +493,7 @@ class ValueType:
     def with_misread(self, stored: bytes, before: bytes, read: bytes) -> bytes:
         """A value that was changed in place, with its other parts as they were stored `before`.
 
-        `read` is what this release would have stored without any change.
+        `read` is what this release would have stored without any change. Raises TypeError.
         """
         return encode(_changes_to(decode(before), decode(read), decode(stored)))
 
@@ -517,6 +517,8 @@ def _changes_to(old: Any, read: Any, new: Any) -> Any:
         return old
     if {type(old), type(read), type(new)} != {dict}:  # Cython miscompiles a chain of `is` here
         return new
+    for key in old.keys() - read.keys():  # several such keys may have become one fallback
+        raise TypeError(f"it would lose the key {key!r:.100}, which only another release knows")
     both = old.keys() & read.keys() & new.keys()
     return new | {key: _changes_to(old[key], read[key], new[key]) for key in both}
 

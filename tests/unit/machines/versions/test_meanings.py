@@ -129,7 +129,7 @@ def test_whatever_is_not_stored_as_it_was_given_is_logged(caplog) -> None:
     assert caplog.messages == [
         "Account does not declare 'rights', so that is not stored",
         "Account does not declare 'is_closed', so that is not stored",
-        "the key 7 of m.t will come back as a str",
+        "the key 7 of m.t will come back as '7': declare the keys' exact type",
     ]
 
 

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import pytest
 
 from pyraft_fast import Stored, Timers, converts, write
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._versions.advice import unconverted
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account
@@ -172,3 +172,35 @@ def test_an_enums_fallback_replaces_a_newer_member_only_where_it_is_changed() ->
         {"seen": new(1, OLD.CANCELLED), "paid": new(2, OLD.CANCELLED)},
         [OLD.CANCELLED],
     )
+
+
+def test_an_enums_fallback_never_replaces_the_keys_of_newer_members() -> None:
+    class Older(Enum):
+        BOOKED = 1
+
+        @classmethod
+        def _missing_(cls, value):
+            return cls.BOOKED
+
+    older = {"t": dict[str, account(("totals", dict[Older, int]))]}
+    new, totals = account(("totals", dict[NEW, int])), {NEW.BOOKED: 1, NEW.PAID: 2}
+    second = deployed(deployed(None, older), {"t": dict[str, new]})
+    second(lambda m: m.t.update(ann=new(1, totals)))
+    first = deployed(second, older)
+    first(lambda m: setattr(m.t["ann"], "cents", 2))
+    with pytest.raises(CommandError, match="would lose the key 2"):
+        first(lambda m: m.t["ann"].totals.update({Older.BOOKED: 5}))
+    assert deployed(first, {"t": dict[str, new]})(lambda m: m.t["ann"]) == new(2, totals)
+
+
+def test_a_newer_member_of_a_tagged_union_does_not_pass_for_a_list() -> None:
+    before, after = Enum("Color", {"RED": "red"}), Enum("Color", {"RED": "red", "TEAL": "teal"})
+    older = {"t": dict[str, before | str | list[str]]}
+    newer = {"t": dict[str, after | str | list[str]]}
+    second = deployed(deployed(None, older), newer)
+    second(lambda m: m.t.update(wall=after.TEAL, words=["Color", "teal"]))
+    first = deployed(second, older)
+    assert first(lambda m: m.t["words"]) == ["Color", "teal"]
+    with pytest.raises(TryAgain):
+        first(lambda m: m.t["wall"])
+    assert deployed(first, newer)(lambda m: m.t["wall"]) is after.TEAL

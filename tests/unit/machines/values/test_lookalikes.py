@@ -1,0 +1,98 @@
+"""Values whose stored form could be read as something else come back equal, or are refused."""
+
+from collections import deque
+from dataclasses import dataclass, field
+from datetime import date
+from typing import Any
+
+import pytest
+
+from pyraft_fast.errors import CommandError
+from tests.unit.machines.bench import Bench, machine
+
+
+@dataclass(frozen=True)
+class Point:
+    x: int
+
+
+@dataclass(frozen=True)
+class Route:
+    stops: tuple
+
+
+@dataclass(frozen=True)
+class Label:
+    name: str
+    details: Any = field(compare=False)
+
+
+def stored(kind, value):
+    bench = Bench(machine({"t": dict[str, kind]})).migrate()
+    bench(lambda m: m.t.update(item=value))
+    return bench(lambda m: m.t["item"])
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (set, {(1, 2), 3, "a"}),
+        (frozenset[Any], frozenset({(1, (2, "b"))})),
+        (set[tuple], {((1, 2), 3)}),
+        (dict[str | tuple[int, int], int], {"[draft]": 1, "{name}": 2, (1, 2): 3}),
+        (deque[dict[str, int]], deque([{"@maxlen": 0}, {"a": 1}], maxlen=5)),
+    ],
+)
+def test_it_comes_back_equal(kind, value):
+    assert stored(kind, value) == value
+
+
+def test_a_list_that_a_set_can_hold_stays_a_list():
+    (label,) = stored(set[Label], {Label("a", [1, 2])})
+    assert label.details == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "advice", "advised"),
+    [
+        (set, {Point(1)}, r"set\[Point\]", set[Point]),
+        (dict[str | tuple[int, int], int], {"[1,2]": 1}, "only str", dict[str, int]),
+        (deque[dict[str, int]], [{"@maxlen": 0}, {"a": 1}], "a list", list[dict[str, int]]),
+        (deque[Any], ({"@maxlen": "x"},), "a list", tuple[Any, ...]),
+    ],
+)
+def test_it_is_refused_with_advice_that_works(kind, value, advice, advised):
+    with pytest.raises(CommandError, match=advice):
+        stored(kind, value)
+    assert stored(advised, value) == value
+
+
+def test_a_record_that_would_lose_its_hash_is_refused():
+    with pytest.raises(CommandError, match="which a set cannot hold"):
+        stored(set[Route], {Route(((1, 2),))})
+
+
+@pytest.mark.parametrize(
+    ("kind", "key", "exact"),
+    [
+        (Any, (1, 2), tuple[int, int]),
+        (Any, date(2027, 5, 1), date),
+        (tuple, (date(2027, 5, 1), 1), tuple[date, int]),
+        (str | float, 1.5, float),
+        (str | tuple[int, int], "[1,2]", str),
+    ],
+)
+def test_a_key_of_a_machines_dict_that_changes_is_reported_once(kind, key, exact, caplog):
+    for declared in kind, exact:
+        bench = Bench(machine({"t": dict[declared, int]})).migrate()
+        bench(lambda m: m.t.update({key: 1}))
+        bench(lambda m: m.t.update({key: 2}))
+    assert bench(lambda m: m.t.copy()) == {key: 2}
+    (message,) = caplog.messages
+    assert message.startswith(f"the key {key!r} of m.t will come back as")
+
+
+def test_a_stored_value_that_cannot_be_read_is_reported(caplog):
+    with pytest.raises(TypeError, match="unhashable"):
+        stored(set[list[int]], [[1]])
+    assert "a stored value cannot be read back (TypeError)" in caplog.text
