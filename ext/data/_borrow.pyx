@@ -40,6 +40,7 @@ cdef struct Listing:  # a value's name, and then its objects
     Py_ssize_t size, capacity
     Py_ssize_t at  # the next object to compare; 0 while they are listed
     int depth
+    bint marks_ends  # NULL follows a container's parts, so that no element passes for its count
     PyObject *classes  # a tuple of those that have parts, with pydantic's models first
     Py_ssize_t models  # how many of those there are
     PyObject *leaves  # a tuple of the immutable classes
@@ -71,7 +72,9 @@ cdef class Loop:
         models = [one for one in records or () if hasattr(one, "model_construct")]
         self.classes = None if records is None else (*models, *CONTAINERS, *records)
         self.leaves = (*LEAVES, *leaves)
+        marks_ends = table.transaction.rules.marks_container_ends(table)
         for at in range(RECENT):
+            self.recent[at].marks_ends = marks_ends
             self.recent[at].classes, self.recent[at].models = <PyObject *>self.classes, len(models)
             self.recent[at].leaves = <PyObject *>self.leaves
         self.fetch, self.resizes, self.looks = table.fetch, table.resizes, table.transaction.looks
@@ -197,6 +200,8 @@ cdef int visit_parts(PyObject *one, Listing *listing, visitproc each) except -1:
     listing.depth -= 1
     if differs:
         return differs
+    if listing.marks_ends and note(listing, NULL):
+        return 1
     # Python shares small integers, so equal counts are the same object.
     count = <object>refs_of(one)
     return note(listing, <PyObject *>count)

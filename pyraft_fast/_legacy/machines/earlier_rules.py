@@ -33,6 +33,10 @@ class Level8Rules(MachineRules):
     def writer_of(self, form: ValueType) -> ValueType:
         return former_type(form)
 
+    def marks_container_ends(self, table: StoredDict) -> bool:
+        """Not in a write that every node runs, which can miss that a value has lost a 2."""
+        return not table.transaction.is_replicated_write()
+
 
 class EarlierRules(Level8Rules):
     """Guesses what an assignment means, and whether a default factory is constant."""

@@ -44,6 +44,10 @@ class MachineRules:
         """The codecs with which values of a type are stored, so that every node can read them."""
         return form
 
+    def marks_container_ends(self, table: AnyView) -> bool:
+        """Whether a loop tells a container's elements from its reference count; see `_borrow`."""
+        return True
+
     def counts_as_read(self, table: AnyView, value: object, is_get: bool) -> bool:
         """Whether `get`, or else `setdefault`, lets a later assignment keep an item's expiry."""
         return True

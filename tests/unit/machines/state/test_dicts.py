@@ -16,8 +16,10 @@ import pytest
 from pydantic import BaseModel
 
 from pyraft_fast import Index, Table
+from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._native._borrow import Loop
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._state.rules import MachineRules
 from tests.unit.machines.bench import Bench, machine
 
 FIELDS = {"a": Table[str, int], "b": dict[str, int], "all": dict[str, dict[str, int]]}
@@ -127,6 +129,35 @@ def test_a_loop_holds_only_what_it_changes_or_keeps(make: Any) -> None:
     assert run(lambda m: [one.lines for one in m.t.values() if one.lines[0]]) == [[[2]], [[1]]]
 
 
+@pytest.mark.parametrize("level", [8, 9])
+@pytest.mark.parametrize(
+    ("kind", "make"), [(list[int], list), (set[int], set), (dict[int, None], dict.fromkeys)]
+)
+def test_a_loop_stores_the_removal_of_any_number(kind: Any, make: Any, level: int) -> None:
+    run = Bench(machine({"t": dict[int, kind]}), level=level)
+    run(lambda m: m.t.update({number: make([number]) for number in range(20)}))
+    run(clear_each)
+    assert run(nonempty_keys) == []
+
+
+@pytest.mark.parametrize(("level", "missed"), [(8, [2]), (9, [])])
+def test_a_loop_that_a_handler_calls_follows_the_level(level: int, missed: list[int]) -> None:
+    run = Bench(machine({"t": dict[int, list[int]]}), level=level)
+    run(lambda m: m.t.update({number: [number] for number in range(20)}))
+    run.store.tracker.is_applying = True
+    run.directly(clear_each)
+    assert run.directly(nonempty_keys) == missed
+
+
+def clear_each(m: Any) -> None:
+    for numbers in m.t.values():
+        numbers.clear()
+
+
+def nonempty_keys(m: Any) -> list[int]:
+    return [key for key in m.t if m.t[key]]
+
+
 @pytest.mark.parametrize("leaf", [b"x", 1.5, True, date(2030, 1, 1), Decimal(1), Path("a")])
 def test_a_loop_forgets_values_with_immutable_parts(leaf: Any) -> None:
     def search(m: Any) -> int:
@@ -149,7 +180,7 @@ def test_a_loop_keeps_values_with_a_part_of_an_unknown_class(part: object, kept:
         changes={},
         set_names=set(),
         resizes=0,
-        transaction=SimpleNamespace(looks=[]),
+        transaction=SimpleNamespace(looks=[], rules=MachineRules(LEVEL)),
     )
     assert sum(map(len, Loop(table, iter("abc"), None, [], ()))) == 3
     assert len(held) == kept
