@@ -228,7 +228,8 @@ def do_brpoplpush(context: Context, words: Words) -> object:
 
 
 def _add_back(words: Words, answer: Sequence[object]) -> list[list[object]]:
-    return [["zadd", answer[0], answer[2], answer[1]]]
+    """Put back a member whose client has gone, unless it has got a new score since."""
+    return [["zadd", answer[0], "nx", answer[2], answer[1]]]
 
 
 @COMMANDS.write(
@@ -350,7 +351,8 @@ def _push_all_back(words: Words, answer: Any) -> list[list[Any]]:
 
 
 def _add_all_back(words: Words, answer: Any) -> list[list[Any]]:
-    return [["zadd", answer[0], *(word for member, score in answer[1] for word in (score, member))]]
+    pairs = (word for member, score in answer[1] for word in (score, member))
+    return [["zadd", answer[0], "nx", *pairs]]
 
 
 @COMMANDS.write(

@@ -12,7 +12,9 @@ from pyraft_fast.errors import ClusterDown
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
 
 
-def begin_to_take(node: FakeNode, waiter: Client, command: str = "BLPOP queue 0") -> None:
+def begin_to_take(
+    node: FakeNode, waiter: Client, command: str = "BLPOP queue 0", push: str = "RPUSH queue x"
+) -> None:
     """Block a client in database 3, and stop just before the command that pops `x` is committed."""
     assert waiter.ask("SELECT 3") == "OK"
     waiter.send(command)
@@ -20,7 +22,7 @@ def begin_to_take(node: FakeNode, waiter: Client, command: str = "BLPOP queue 0"
     with node.client() as client:
         node.log.commit = False
         client.ask("SELECT 3")
-        client.send("RPUSH queue x")
+        client.send(push)
         eventually(lambda: len(node.log.kept) == 1)
         kept, node.log.kept = node.log.kept, []
         node.in_loop(lambda: node.log.append(kept[0][3], kept[0][2], *kept[0][:2]))
@@ -72,6 +74,20 @@ def test_an_element_is_put_back_when_there_is_a_leader_again(tmp_path: Path) -> 
         node.in_loop(lambda: proposer.refuse_unsent(ClusterDown("nobody leads")))
         node.in_loop(lambda: node.consensus().events.role(leader))
         eventually(lambda: queue_of(node) == ["x"])
+
+
+@pytest.mark.parametrize("pop", ["BZPOPMIN queue 0", "BZMPOP 0 1 queue MIN"])
+def test_a_member_that_is_put_back_keeps_a_newer_score(tmp_path: Path, pop: str) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        client.ask("SELECT 3")
+        with node.client() as waiter:
+            begin_to_take(node, waiter, pop, "ZADD queue 1 x")
+        eventually(lambda: not service(node).waits.waiters)
+        client.send("ZADD queue 5 x")
+        eventually(lambda: len(node.log.kept) == 2)
+        node.in_loop(lambda: take(node))
+        assert client.reply() == 1
+        assert client.ask("ZINCRBY queue 1 x") == "6"
 
 
 def test_an_element_that_arrives_while_a_reply_is_held_is_not_missed(tmp_path: Path) -> None:
