@@ -42,7 +42,7 @@ from pyraft_fast._commands.handlers.signatures import table_of
 from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
-from pyraft_fast._commands.state.handler_warnings import TUPLE_ARGUMENT
+from pyraft_fast._commands.state.handler_warnings import BYTES_AS_REPR, TUPLE_ARGUMENT
 from pyraft_fast._commands.targets import worker_of
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
@@ -74,7 +74,9 @@ from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
 REQUEST_SECONDS = 10.0  # pyraft's timeout; the engine answers much sooner
-MISLEADING_TYPES = frozenset({int, float, tuple})  # as arguments of `request`
+MISLEADING_TYPES = frozenset({int, float, tuple, bytes})  # as arguments of `request`
+# These commands apply `str` to their arguments.
+TEXT_COMMANDS = frozenset({"xadd", "publish", "spublish", "eval", "evalsha", "fcall"})
 LEVELS_KEPT = 16  # results of `reading` and `retrying`
 
 
@@ -409,7 +411,7 @@ class RaftNode(NodeContextManager):
         return self.engine.submit(cmd)
 
     def _warn_of_types(self, words: Any, target: int) -> None:
-        """Warn of numbers as names, and of tuples, which the log turns into lists."""
+        """Warn of numbers as names, of bytes as text, and of tuples, which the log makes lists."""
         if not isinstance(words, (list, tuple)) or MISLEADING_TYPES.isdisjoint(map(type, words)):
             return
         worker = self.worker_map.get(worker_of(target))
@@ -422,6 +424,8 @@ class RaftNode(NodeContextManager):
             return
         if check is not None and check.function is spec.function:
             check.check(self, words)
+            if name in TEXT_COMMANDS and bytes in map(type, words):
+                self.store.databases.warnings.warn(None, BYTES_AS_REPR, name)
         if spec.logged and tuple in map(type, words):
             position = [*map(type, words)].index(tuple)
             self.store.databases.warnings.warn(name, TUPLE_ARGUMENT, position)

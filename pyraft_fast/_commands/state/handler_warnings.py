@@ -56,6 +56,10 @@ NUMERIC_NAME: Final = (
     "passed a number to {0!r} as a key, field or member. Clients send text, and 7 is not the same "
     "name as '7'. Write node.call({0!r}, ...), which sends numbers as text"
 )
+BYTES_AS_REPR: Final = (
+    "passed bytes to {0!r}, which takes b'x' as those four characters. Write "
+    "node.call({0!r}, ...), which sends the bytes themselves"
+)
 DECODED_VALUES: Final = (
     "fetched hashes or lists with long binary values from node.data. Those have become Python "
     "strings, which take up to four times the memory until the node restarts. Commands leave them "

@@ -252,6 +252,21 @@ def test_the_older_ways_warn_once_about_a_number_as_a_name(words, warns, caplog)
 
 
 @pytest.mark.parametrize(
+    "words",
+    [["xadd", "s", "*", "f"], ["eval", "redis.call('xadd', 's', '*', 'f', ARGV[1])", "0"]],
+)
+def test_a_request_warns_of_bytes_that_become_their_repr(words, caplog):
+    with run(lambda node: None) as cluster:
+        cluster.node.request("set", "key", b"x")
+        cluster.node.call(*words, b"x")
+        assert "passed bytes" not in caplog.text
+        cluster.node.request(*words, b"x")
+        assert f"passed bytes to {words[0]!r}" in caplog.text
+        entries = cluster.node.call("xrange", "s", "-", "+")
+        assert [fields[1] for _, fields in entries] == ["x", "b'x'"]
+
+
+@pytest.mark.parametrize(
     "words", [["zadd", "z", 1, 7], ["zadd", "z", "nx", 1, 7], ["zincrby", "z", 1, 7]]
 )
 def test_a_refused_member_leaves_no_empty_sorted_set(words):
