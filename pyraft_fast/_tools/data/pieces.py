@@ -25,6 +25,7 @@ COUNTING: Final = {LIST: "LLEN", SET: "SCARD", HASH: "HLEN", SORTED_SET: "ZCARD"
 PIECE_WORDS: Final = 5000
 PIECE_BYTES: Final = MIB
 STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires after this
+PENDING_AT: Final = 5  # in a stream's group; active times may follow, which RESTORE does not take
 Command = list[Any]
 
 
@@ -52,7 +53,7 @@ def words_in(value: Value) -> int:
     if kind == RECORD:
         return len(_leaves_of(plain.value))
     if kind == STREAM:
-        return sum(map(len, plain)) + sum(len(group[-1]) for group in plain[1])
+        return sum(map(len, plain)) + _pending_words(plain[1])
     return 1 if kind == STRING else len(plain) * (2 if kind == HASH else 1)
 
 
@@ -117,7 +118,7 @@ def _stream_pieces(key: str, plain: list[Any]) -> Iterator[list[Command]]:
     """Restore an empty stream with its groups, add the entries, then set the counters."""
     state, groups, *blocks = plain
     claims: list[Command] = []
-    if sum(len(group[-1]) for group in groups) > PIECE_WORDS:
+    if _pending_words(groups) > PIECE_WORDS:
         ids = {entry[0] for block in blocks for entry in entries_of(block)}
         groups = [_move_to_claims(key, group, ids, claims) for group in groups]
     yield [["RESTORE", key, 0, dump_value((STREAM, [[0] * len(state), groups]))]]
@@ -128,9 +129,13 @@ def _stream_pieces(key: str, plain: list[Any]) -> Iterator[list[Command]]:
     yield [["XSETID", key, last, "ENTRIESADDED", state[4], "MAXDELETEDID", deleted]]
 
 
+def _pending_words(groups: list[list[Any]]) -> int:
+    return sum(len(group[PENDING_AT]) for group in groups)
+
+
 def _move_to_claims(key: str, group: list[Any], ids: set[int], claims: list[Command]) -> list[Any]:
     """Turn pending entries into XCLAIMs. Deleted ones cannot be claimed, and stay in the group."""
-    *head, consumers, pending = group
+    *head, consumers, pending = group[: PENDING_AT + 1]
     kept = []
     for at in range(0, len(pending), 5):
         ms, sequence, consumer, time_ms, count = delivery = pending[at : at + 5]

@@ -64,6 +64,14 @@ def test_a_stream_survives_repeated_and_reordered_batches(pending: int) -> None:
         assert target.run(*look.split()) == source(*look.split())
 
 
+def test_a_stream_from_a_snapshot_sends_its_pending_entries_in_pieces() -> None:
+    source, target = large_stream(1500), LocalTarget()
+    target.put(0, "s", 0, value_of(*freeze(source.__self__.data["s"])))
+    pending = "xpending", "s", "g", "-", "+", "9999"
+    assert target.run(*pending) == source(*pending)
+    assert sum(words[0] == "XCLAIM" for words in target.sent) == 1499  # one entry was deleted
+
+
 def test_an_interrupted_import_keeps_the_old_value_and_its_leftover_expires() -> None:
     def fail(batch: Any) -> Any:
         raise Uncertain("no member answers")
