@@ -27,7 +27,11 @@ from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.machine_call import copy_command
 from pyraft_fast._commands.state.copies import handed_out
-from pyraft_fast._commands.state.handler_warnings import INNER_WRITE, MACHINES_INNER_WRITE
+from pyraft_fast._commands.state.handler_warnings import (
+    INNER_WRITE,
+    MACHINES_INNER_WRITE,
+    REPEATING_NUMBERS,
+)
 from pyraft_fast._commands.state.rng import SeededRandom, independent_random
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.address import Address
@@ -200,6 +204,10 @@ class Engine:
         service = self._service
         if service is None or not self.in_loop():
             return independent_random(OS.new_seed())
+        store = self._host.store
+        # A node that is not current may be replaying entries from before the level rose.
+        if not store.databases.seed and store.tracker.handler and service.availability.is_current:
+            store.databases.warnings.warn(store.tracker.handler, REPEATING_NUMBERS)
         return service.shard.applier.rng
 
     @property

@@ -109,7 +109,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--delete",
         action="store_true",
-        help="remove keys that the source lacks, in the databases that it uses; keys of other "
+        help="remove keys that a source server lacks, in the databases that it uses; keys of other "
         "masters of a Redis Cluster are kept",
     )
     parser.add_argument(

@@ -50,6 +50,21 @@ def test_the_seed_comes_with_the_level_and_each_leader_renews_it(monkeypatch):
         assert len({cluster.client(node).call("peek") for node in cluster.nodes}) == 3
 
 
+def test_a_draw_is_warned_of_until_the_level_rises(monkeypatch, caplog):
+    lead = Versions.lead
+    monkeypatch.setattr(Versions, "lead", lambda self, leads, is_young: lead(self, leads, False))
+    with Cluster(prepare=prepare) as cluster:
+        agreed_seed(cluster)
+        assert "handler 'draw' draws from node.random below" in caplog.text
+        cluster.run_until(lambda: not cluster.client().send("raft.upgrade").error)
+        agreed_seed(cluster)
+        caplog.clear()
+        cluster.kill(node := cluster.follower())
+        cluster.wait_ready(cluster.start(node))  # it replays the first draws
+        agreed_seed(cluster)
+        assert "node.random" not in caplog.text
+
+
 def test_a_test_cluster_draws_the_same_numbers_each_time():
     def numbers():
         with testing.Cluster(handlers=[draw, peek]) as cluster:
