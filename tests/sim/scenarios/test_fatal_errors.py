@@ -7,10 +7,12 @@ import os
 
 import pytest
 
+from pyraft_fast import Machine, write
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._ipc import pipe
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.cluster.clocks import Clocks
+from pyraft_fast._server.stage.staged import Progress
 from pyraft_fast._server.writes.propose import Proposer
 from tests.sim.cluster import Cluster
 
@@ -156,3 +158,57 @@ def test_an_error_in_a_command_that_has_waited_leaves_no_client_waiting(cluster,
     client.send("acl", "setuser", "clerk", "on")
     cluster.run_until(lambda: client.is_closed)
     assert "the serving thread has failed: MemoryError" in node.fatal
+
+
+def stop_slowly(node):
+    """Let a node shut down after an error, as real ones do. Returns the list of its errors."""
+    errors = []
+
+    def fail(text, status):
+        errors.append(text)
+        node.shut_down()
+
+    node.host.fail = fail
+    return errors
+
+
+class Tickets(Machine):
+    last: int = 0
+
+    @write
+    def take(self) -> int:
+        self.last += 1
+        return self.last
+
+
+@pytest.mark.from_source
+def test_a_leader_proposes_nothing_after_its_stage_has_failed(monkeypatch):
+    def fail(progress, is_change_set):
+        monkeypatch.undo()
+        stage.soon()  # as when another batch arrives before the node has stopped
+        raise MemoryError
+
+    with Cluster(machines=[Tickets]) as cluster:
+        leader, followers = cluster.leader(), cluster.followers()
+        client, stage = cluster.client(followers[0]), leader.service.shard.stage
+        assert client.call("tickets.take") == 1
+        errors = stop_slowly(leader)
+        monkeypatch.setattr(Progress, "encode", fail)
+        assert client.call("tickets.take") == 2
+        assert errors == ["computing a batch failed: MemoryError()"]
+        assert not any(follower.fatal for follower in followers)
+
+
+@pytest.mark.from_source
+def test_a_node_does_not_skip_a_wrapped_write_that_it_cannot_run(cluster, monkeypatch):
+    def find_logged(target, name):
+        return None if name.lower() == "incr" else find(target, name)
+
+    node, client = cluster.follower(), cluster.client(cluster.leader())
+    errors, table = stop_slowly(node), node.service.shard.dispatch_table
+    find, data = table.find_logged, node.host.data
+    monkeypatch.setattr(table, "find_logged", find_logged)
+    for command in "watch a", "multi", "incr a", "set b 1", "exec":
+        client.call(*command.split())
+    cluster.run_until(lambda: not node.is_up)
+    assert "incr" in errors[0] and "b" not in data
