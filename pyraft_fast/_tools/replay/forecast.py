@@ -78,8 +78,8 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
     ]
     idle = release.dropped.keys() - {*entry.removed, *removed}
     notes = [
-        f"drops names {path}, but no removed field is known there; check the spelling, unless it "
-        "comes from a release that was rolled back before all nodes had it"
+        f"drops names {path}, but {name} knows no removed field there. It is misspelled, or "
+        "deleted already, or from a release that was rolled back before all nodes had it"
         for path in sorted(idle)
     ]
     notes += [

@@ -18,6 +18,7 @@ from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.alignment import CUSTOM
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.description import Description
 from pyraft_fast.machines._versions.first_defaults import FirstDefaults
@@ -435,6 +436,12 @@ class Lineage:
                 f"has: {'; '.join(problems[:3])}. {advice} make it version {version + 1} with a "
                 "migration"
             )
+            # Release 0.8 has left other types to pydantic on Python 3.10 than on later ones.
+            if f"stored as {CUSTOM}" in self.conflict:
+                self.conflict += (
+                    ". If only Python has changed, first run this program on the earlier Python, "
+                    "and send RAFT.UPGRADE"
+                )
 
     def _losses(self, release: Release, field: str) -> list[str]:
         return release.losses(field, self.entry) if self.holds(field, self.entry.schema) else []

@@ -43,9 +43,9 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
     return [
         f"this release removes {_listed(removed)} and adds {_listed([*added])}, and no data are "
         "carried over. If they are unrelated, say so for each new field, as in "
-        f"`{declaration_apart(example, added[example])}`{KEEP}. To keep the data, declare the old "
-        "field again where it was. Another machine can use it through `self.other`, and a "
-        "migration can convert or copy it"
+        f"`{declaration_apart(example, added[example])}`{KEEP}, or delete the old data with "
+        "`drops`. To keep the data, declare the old field again where it was. Another machine can "
+        "use it through `self.other`, and a migration can convert or copy it"
     ]
 
 
