@@ -135,6 +135,8 @@ class Checks:
         self.steps = Steps(self)
         self.loans = Loans(self)
         self.durable: dict[int, Durable] = {}
+        # Logs as they were before a rollback. A frozen leader may read their acknowledgements late.
+        self.rolled_back: dict[int, Durable] = {}
         self.of_the_past: set[int] = set()  # nodes whose files were rolled back
         self.states: dict[int, list[tuple[str, Any]]] = {}  # index -> its keys' new values
         self.effects: list[list[Any]] = []  # commands that took effect, in order
@@ -216,8 +218,8 @@ class Checks:
         voters = members.voters
         holders = []
         for member in voters:
-            durable = self.durable.get(member.incarnation)
-            if durable is not None and durable.term_at(index) in (0, term):
+            logs = self.durable.get(member.incarnation), self.rolled_back.get(member.incarnation)
+            if any(log is not None and log.term_at(index) in (0, term) for log in logs):
                 holders.append(member.nid)
         require(
             2 * len(holders) > len(voters),
@@ -334,7 +336,7 @@ class Checks:
 
     def put_back(self, incarnation: int) -> None:
         """Record that the operator replaced a node's files with older ones."""
-        del self.durable[incarnation]
+        self.rolled_back[incarnation] = self.durable.pop(incarnation)
         self.of_the_past.add(incarnation)
 
     # The state machine
