@@ -194,7 +194,8 @@ def _follow(args: argparse.Namespace) -> int:
     named = with_login(args.address, args)
     with explained(RULES), client:
         survey = Survey(named)
-        survey.steer(client)
+        # A new client would refuse a tie between two clusters, which the archive may settle.
+        survey.steer(client, survey.any_cluster())
         if client.groups():
             raise ConfigError(
                 "the groups of this cluster share no single moment, so it has no archive; leave "

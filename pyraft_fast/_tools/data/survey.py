@@ -54,6 +54,10 @@ class Survey:
             return bool(ask(self._named, node, "HELLO", 3)["mode"] == "cluster")
         return False
 
+    def any_cluster(self) -> str:
+        """The id of one listed node's cluster, or "" if none has named one."""
+        return next(filter(None, self._clusters.values()), "")
+
     def steer(self, client: Client, cluster: str = "") -> bool:
         """Send a client to a node of that cluster, or of any. False if no node can be one."""
         nodes = [node for node, own in self._clusters.items() if own in ("", cluster or own)]
