@@ -100,7 +100,7 @@ RELEASED: Final[list[Bug]] = [
             "if raft.settings_of(nid).priority < raft.config.priority:\n"
             "        raise MembershipError('leadership would return')\n    return peer",
         ),
-        seeds=20,
+        seeds=26,
     ),
     bug(
         "full-node-takes-the-lead",
@@ -112,7 +112,7 @@ RELEASED: Final[list[Bug]] = [
             "NOBODY if is_unfit else raft.config.priority",
             "raft.config.priority",
         ),
-        seeds=32,
+        seeds=48,
     ),
     bug(
         "clock-in-a-handler-costs-a-node",
@@ -148,7 +148,7 @@ RELEASED: Final[list[Bug]] = [
         "slow-timers-hold-all",
         "all due timers run before any other write",
         ("_server.stage.stage:Stage._run_calls", "staged.skips_timers and", "False and"),
-        seeds=5,
+        seeds=8,
     ),
     bug(
         "staging-copy-joins-production",
