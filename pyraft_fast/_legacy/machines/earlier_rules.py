@@ -28,7 +28,7 @@ def rules_of(level: int) -> MachineRules:
 
 
 class Level8Rules(MachineRules):
-    """Stores values as release 0.8 does."""
+    """Stores values, and notices changes to them, as release 0.8 does."""
 
     def writer_of(self, form: ValueType) -> ValueType:
         return former_type(form)

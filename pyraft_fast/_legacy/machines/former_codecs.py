@@ -5,6 +5,7 @@ It leaves whatever msgspec does not know to pydantic, including containers and q
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
@@ -17,14 +18,14 @@ from pyraft_fast._legacy.machines.hooks import CopyingModel, rebuild_derived
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values import models, records
-from pyraft_fast.machines._values.codecs import Codec, Scalar
+from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, Scalar
 from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.hints import Resolved, is_alias, unwrapped
 from pyraft_fast.machines._values.hooks import rebuilder
 from pyraft_fast.machines._values.leaves import real_class
 from pyraft_fast.machines._values.plain import encode
-from pyraft_fast.machines._values.purpose import TRIAL
-from pyraft_fast.machines._values.rare_codecs import Tagged
+from pyraft_fast.machines._values.purpose import TRIAL, Purpose
+from pyraft_fast.machines._values.rare_codecs import Deque, Tagged
 from pyraft_fast.machines._values.tree import TreeBuilder
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -34,6 +35,9 @@ class FormerTagged(Tagged):
 
     def tags_none(self) -> bool:
         return False
+
+    def may_lack_tag(self, data: Any, purpose: Purpose) -> bool:
+        return not purpose.is_strict
 
     def flaws(self, value: Any, back: Any) -> tuple[int, ...]:
         return type(back) is not type(value), back != value
@@ -53,6 +57,12 @@ class FormerBuilder(TreeBuilder):
             return self.resolve(origin.__value__[args] if args else origin.__value__)
         inner = unwrapped(hint)
         return Resolved(real_class(hint), ()) if inner is hint else self.resolve(inner)
+
+    def collection(self, cls: type, item: Codec) -> Codec:
+        return Deque(item) if cls is deque else ItemsCodec(cls, item)
+
+    def build_key(self, hint: Any) -> Codec:
+        return self.build(hint)
 
     def link_to(self, resolved: Resolved) -> None:
         return None

@@ -40,14 +40,11 @@ class Deque(ItemsCodec):
         self.is_foreign = True
 
     def elements(self, data: Any) -> Any:
-        first = data[0] if isinstance(data, list | tuple) and data else None
-        is_bounded = type(first) is dict and MAXLEN in first
+        is_bounded = isinstance(data, list) and data and type(data[0]) is dict and MAXLEN in data[0]
         return data[1:] if is_bounded else data
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items, maxlen = ItemsCodec.lower(self, value, purpose), getattr(value, "maxlen", None)
-        if maxlen is None and _refuses_lookalikes(purpose) and self.elements(items) is not items:
-            raise TypeError(f"a deque cannot begin with a dict that has {MAXLEN!r}: declare a list")
         is_bare = maxlen is None or (purpose.is_answer and not purpose.has_zones)
         return items if is_bare else [{MAXLEN: maxlen}, *items]
 
@@ -57,9 +54,17 @@ class Deque(ItemsCodec):
         return made if items is data else deque(made, msgspec.convert(data[0][MAXLEN], int))
 
 
-def _refuses_lookalikes(purpose: Purpose) -> bool:
-    is_input = purpose.is_strict or purpose.is_call
-    return is_input and not (purpose.is_legacy or purpose.is_converted)
+class CheckedDeque(Deque):
+    """Refuses a first element that would be read as the `maxlen`."""
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        items = super().lower(value, purpose)
+        is_input = purpose.is_strict or (purpose.is_call and not purpose.is_converted)
+        if is_input and getattr(value, "maxlen", None) is None:
+            match items:
+                case [dict(first), *_] if MAXLEN in first:
+                    raise TypeError(f"a deque's first dict cannot have {MAXLEN!r}: declare a list")
+        return items
 
 
 class UntypedSet(ItemsCodec):
@@ -67,7 +72,7 @@ class UntypedSet(ItemsCodec):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items = ItemsCodec.lower(self, value, purpose)
-        if purpose.is_strict and not purpose.is_legacy:
+        if purpose.is_strict:
             try:
                 self.lift(decode(encode(items)), ENCODE)
             except TypeError:
@@ -217,6 +222,11 @@ class Tagged(Choice):
             raise TypeError(f"expected {' | '.join(self._pairs)}, got {type(value).__name__}")
         return min(flaws, key=flaws.__getitem__)
 
+    def may_lack_tag(self, data: Any, purpose: Purpose) -> bool:
+        """A newer release's stored ("date", "2027-05-01") must not pass for a `list[str]`."""
+        is_tagged = purpose.is_stored and not purpose.is_answer and _is_pair(data)
+        return not (purpose.is_strict or is_tagged)
+
     def member(self, data: Any) -> Codec:
         return self._readable.get(data[0] if _is_pair(data) else "", self.members[-1])
 
@@ -229,9 +239,7 @@ class Tagged(Choice):
                 if pair[0] in self._readable:
                     return pair[1]
         readings = []
-        # A newer release's ("date", "2027-05-01") must not pass for a `list[str]`.
-        is_tagged = purpose.is_stored and not purpose.is_answer and _is_pair(data)
-        if not (purpose.is_strict or is_tagged):
+        if self.may_lack_tag(data, purpose):
             for codec in self.alternatives.values():
                 with contextlib.suppress(ValidationError):
                     readings.append(codec.lift(data, purpose))

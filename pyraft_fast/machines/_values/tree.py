@@ -73,9 +73,9 @@ from pyraft_fast.machines._values.model_codecs import Model, ModelChoice, Pydant
 from pyraft_fast.machines._values.rare_codecs import (
     UNION,
     Backlink,
+    CheckedDeque,
     Counts,
     DefaultMap,
-    Deque,
     Tagged,
     UntypedSet,
     respelled,
@@ -177,11 +177,14 @@ class TreeBuilder:
             return self._union([*filter(self._may_occur, args)])
         if origin is tuple and args and args[-1] is not Ellipsis:
             return TupleCodec([*map(self.build, args)])
-        if origin in COLLECTIONS or origin is Counter:
-            return _collection(origin, self.build(args[0] if args else Any))
+        if origin is Counter:
+            return Counts(self.build_key(args[0] if args else Any))
+        if origin in COLLECTIONS:
+            return self.collection(COLLECTIONS[origin], self.build(args[0] if args else Any))
         if origin in MAPPINGS:
             mapping = DefaultMap if origin is defaultdict else MapCodec
-            return mapping(*map(self.build, args or (Any, Any)))
+            key, *items = args or (Any, Any)
+            return mapping(self.build_key(key), *map(self.build, items))
         if getattr(hint, "_name", "") == "Self" and self._enclosing is not None:
             return self._own_record()
         if models.is_record(origin):
@@ -200,6 +203,26 @@ class TreeBuilder:
         cls = get_origin(alternative) or alternative
         is_file = isinstance(cls, type) and issubclass(cls, (typing.IO, io.IOBase))
         return cls is not msgspec.UnsetType and not (is_file and self._revised_depth)
+
+    # Containers
+
+    def collection(self, cls: type, item: Codec) -> Codec:
+        """The codec of a list, a deque, a set, or a tuple of any length."""
+        if cls is deque:
+            self.is_revised = True
+            return CheckedDeque(item)
+        if cls in (set, frozenset) and Anything in map(type, item.bare.walk(set())):
+            self.is_revised = True
+            return UntypedSet(cls, item)
+        return ItemsCodec(cls, item)
+
+    def build_key(self, hint: Any) -> Codec:
+        """The codec of a dict's keys. In `str | Point`, a text can look like a point's JSON."""
+        codec = self.build(hint)
+        if not isinstance(codec.bare, Choice) or isinstance(codec.bare, Tagged):
+            return codec
+        self.is_revised = True
+        return Checked(codec, _check_mixed_key, _unchecked)
 
     # Leaves, and the types that pydantic stores or has stored
 
@@ -227,7 +250,7 @@ class TreeBuilder:
         self._revised_depth += 1
         try:
             if origin is OrderedDict:
-                own = MapCodec(*map(self.build, args))
+                own = MapCodec(self.build_key(args[0]), *map(self.build, args[1:]))
             elif origin is object:
                 own = Anything()
             else:
@@ -499,15 +522,10 @@ def _parts_outside_leaves(codec: Codec) -> Iterator[Codec]:
     return codec.walk({part for part in codec.walk(set()) if isinstance(part, Custom)})
 
 
-def _collection(origin: Any, item: Codec) -> Codec:
-    if origin is deque:
-        return Deque(item)
-    if origin is Counter:
-        return Counts(item)
-    cls = COLLECTIONS[origin]
-    if cls in (set, frozenset) and any(type(part) is Anything for part in item.bare.walk(set())):
-        return UntypedSet(cls, item)
-    return ItemsCodec(cls, item)
+def _check_mixed_key(key: Any) -> Any:
+    if isinstance(key, str) and key.startswith(("[", "{")):
+        raise TypeError(f"the key {key!r:.100} would be read as JSON: use only str as keys")
+    return key
 
 
 def _checks(codec: Codec, is_legacy: bool) -> list[Check]:

@@ -517,7 +517,8 @@ def _changes_to(old: Any, read: Any, new: Any) -> Any:
         return old
     if {type(old), type(read), type(new)} != {dict}:  # Cython miscompiles a chain of `is` here
         return new
-    for key in old.keys() - read.keys():  # several such keys may have become one fallback
+    if unread := old.keys() - read.keys():  # several such keys may have become one fallback
+        key = min(unread, key=str)
         raise TypeError(f"it would lose the key {key!r:.100}, which only another release knows")
     both = old.keys() & read.keys() & new.keys()
     return new | {key: _changes_to(old[key], read[key], new[key]) for key in both}

@@ -7,7 +7,7 @@ import re
 from collections import abc, deque
 from typing import Any, Final
 
-from msgspec import DecodeError, ValidationError
+from msgspec import ValidationError
 from msgspec import inspect as kinds
 
 from pyraft_fast._native._msgpack import Reader, Writer
@@ -271,9 +271,6 @@ class MapCodec(Codec):
         if self._escapes_null and purpose.is_call:
             return escape_null(data)
         if type(data) is str:
-            is_checked = self._has_parts and purpose.is_strict and not purpose.is_legacy
-            if is_checked and _parts_in(data) is not None:
-                raise TypeError(f"the key {key!r:.100} would be read as JSON: use only str as keys")
             return data
         try:
             hash(data)
@@ -302,22 +299,12 @@ class MapCodec(Codec):
         return items
 
     def _lift_key(self, key: Any, purpose: Purpose) -> Any:
-        if type(key) is str and self._has_parts and (parts := _parts_in(key)) is not None:
+        if type(key) is str and self._has_parts and key.startswith(("[", "{")):
             is_data = purpose.is_stored or purpose.is_answer  # but JSON has other forms of leaves
-            return self._key.lift(parts, CALL if is_data else purpose)
+            return self._key.lift(from_json(key), CALL if is_data else purpose)
         if type(key) is str and self._escapes_null and purpose.is_call:
             key = unescape_null(key)
         return self._key.lift(key, purpose)
-
-
-def _parts_in(key: str) -> Any:
-    """The list or dict in a key that is JSON. None for other texts, such as "[draft]"."""
-    if not key.startswith(("[", "{")):
-        return None
-    try:
-        return from_json(key)
-    except DecodeError:
-        return None
 
 
 def mistakes_none(codec: Codec) -> bool:

@@ -1,6 +1,6 @@
 """Values whose stored form could be read as something else come back equal, or are refused."""
 
-from collections import deque
+from collections import Counter, deque
 from dataclasses import dataclass, field
 from datetime import date
 from typing import Any
@@ -27,8 +27,8 @@ class Label:
     details: Any = field(compare=False)
 
 
-def stored(kind, value):
-    bench = Bench(machine({"t": dict[str, kind]})).migrate()
+def stored(kind, value, **options):
+    bench = Bench(machine({"t": dict[str, kind]}), **options).migrate()
     bench(lambda m: m.t.update(item=value))
     return bench(lambda m: m.t["item"])
 
@@ -39,7 +39,7 @@ def stored(kind, value):
         (set, {(1, 2), 3, "a"}),
         (frozenset[Any], frozenset({(1, (2, "b"))})),
         (set[tuple], {((1, 2), 3)}),
-        (dict[str | tuple[int, int], int], {"[draft]": 1, "{name}": 2, (1, 2): 3}),
+        (dict[str | tuple[int, int], int], {"draft": 1, (1, 2): 3}),
         (deque[dict[str, int]], deque([{"@maxlen": 0}, {"a": 1}], maxlen=5)),
     ],
 )
@@ -57,6 +57,7 @@ def test_a_list_that_a_set_can_hold_stays_a_list():
     [
         (set, {Point(1)}, r"set\[Point\]", set[Point]),
         (dict[str | tuple[int, int], int], {"[1,2]": 1}, "only str", dict[str, int]),
+        (Counter[str | Point], {"{name}": 1}, "only str", Counter[str]),
         (deque[dict[str, int]], [{"@maxlen": 0}, {"a": 1}], "a list", list[dict[str, int]]),
         (deque[Any], ({"@maxlen": "x"},), "a list", tuple[Any, ...]),
     ],
@@ -65,6 +66,14 @@ def test_it_is_refused_with_advice_that_works(kind, value, advice, advised):
     with pytest.raises(CommandError, match=advice):
         stored(kind, value)
     assert stored(advised, value) == value
+
+
+def test_level_8_stores_and_reads_them_as_its_release_did():
+    """A write that a handler calls runs on every node, and again in each replay."""
+    assert stored(dict[str | tuple[int, int], int], {"[1,2]": 1}, level=8) == {(1, 2): 1}
+    assert stored(deque[dict[str, int]], [{"@maxlen": 0}], level=8) == deque()
+    with pytest.raises(TypeError, match="unhashable"):
+        stored(set, {(1, 2)}, level=8)
 
 
 def test_a_record_that_would_lose_its_hash_is_refused():
