@@ -137,7 +137,6 @@ class Checks:
         self.durable: dict[int, Durable] = {}
         # Logs as they were before a rollback. A frozen leader may read their acknowledgements late.
         self.rolled_back: dict[int, Durable] = {}
-        self.of_the_past: set[int] = set()  # nodes whose files were rolled back
         self.states: dict[int, list[tuple[str, Any]]] = {}  # index -> its keys' new values
         self.effects: list[list[Any]] = []  # commands that took effect, in order
         self.versions: dict[str, list[tuple[int, Any]]] = {}  # key -> its values by index
@@ -337,7 +336,6 @@ class Checks:
     def put_back(self, incarnation: int) -> None:
         """Record that the operator replaced a node's files with older ones."""
         self.rolled_back[incarnation] = self.durable.pop(incarnation)
-        self.of_the_past.add(incarnation)
 
     # The state machine
 

@@ -131,7 +131,7 @@ class Operator:
             ):
                 self.forgetful = None
         elif machine is not None and machine.is_of_the_past:
-            if machine.raft and machine.raft.incarnation not in self.simulation.checks.of_the_past:
+            if machine.raft and machine.raft.incarnation not in self.simulation.checks.rolled_back:
                 machine.is_rotten = machine.is_of_the_past = False  # the copy had no usable log
                 return
             seen_by = [other.nid for other in self.machines() if self._has_seen(other, machine)]

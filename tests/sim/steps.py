@@ -335,7 +335,7 @@ class Steps:
         term = raft.log.term(index)
         if durable is None or term < 0 or durable.vote[0] > raft.term:
             return
-        if incarnation in self.checks.of_the_past:
+        if incarnation in self.checks.rolled_back:
             return  # a leader that counted it finds out on the next contact
         held = durable.term_at(index)
         require(held in (0, term), "counted entries are on disk", raft.nid, nid, index, term, held)
