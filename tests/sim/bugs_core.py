@@ -601,7 +601,7 @@ MEMBERSHIP: Final[list[Bug]] = [
         "observer-gets-a-vote",
         "a member that is to have no vote gets one when it has caught up",
         (f"{_CHANGE}tick", "member.role == LEARNER", "not member.is_voter"),
-        seeds=40,
+        seeds=56,
     ),
     bug(
         "replaced-while-thin",

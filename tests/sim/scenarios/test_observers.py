@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
+from tests.unit.raft.invariants import Broken
 
 
 @pytest.fixture
@@ -87,3 +89,12 @@ def test_the_only_voter_keeps_its_vote_at_a_new_address_and_warns_of_the_flag() 
         cluster.run_until(lambda: node.addresses == {node.nid: node.addr})
         assert node.role == "leader"
         assert "it will give up its vote at a later start" in node.log
+
+
+@pytest.mark.from_source
+@pytest.mark.long
+def test_the_simulator_catches_an_observer_that_gets_a_vote() -> None:
+    bug = named("observer-gets-a-vote")
+    with pytest.raises(Broken, match="an observer has no vote"), bug.apply(), Cluster() as cluster:
+        cluster.add(observer=True)
+        cluster.run(1)

@@ -10,6 +10,7 @@ from pyraft_fast import Machine, write
 from pyraft_fast._consensus.disk_space import DiskSpace
 from pyraft_fast._raft import placement
 from pyraft_fast._server.memory import limit as memory_limit
+from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.support.samples import sample
 
@@ -155,6 +156,16 @@ def test_a_stopping_leader_passes_over_a_full_node(cluster: Cluster) -> None:
     cluster.run(1)
     cluster.stop(leader)
     assert other.raft.is_leader
+
+
+@pytest.mark.from_source
+@pytest.mark.long
+def test_a_scenario_catches_a_full_node_that_takes_the_lead(cluster: Cluster) -> None:
+    with (
+        pytest.raises(AssertionError, match="is_leader"),
+        named("full-node-takes-the-lead").apply(),
+    ):
+        test_a_stopping_leader_passes_over_a_full_node(cluster)
 
 
 def test_the_leader_hears_at_once_that_a_node_is_full(cluster: Cluster) -> None:
