@@ -6,6 +6,7 @@ client, so there we refuse what would arrive changed.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -86,8 +87,8 @@ def written(method: Method, words: Sequence[Any]) -> list[Any]:
             text = to_json(_with_text_keys(word))
             if parameter is not None and _loses_bytes(parameter.form, word, text):
                 raise CommandError(
-                    f"{method.name}: {parameter.name} has bytes where its type says Any, and they "
-                    "would arrive as base64 text: declare them as bytes"
+                    f"{method.name}: {parameter.name} has bytes that would arrive as base64, "
+                    "because this node takes calls only as text: upgrade it to release 0.7"
                 )
             word = text.encode()
         sent.append(word)
@@ -106,16 +107,17 @@ def _becomes_text(parameter: Parameter, word: Any) -> bool:
 
 
 def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
-    """JSON has no bytes, so only a type can bring them back."""
+    """JSON has bytes as base64. `Any` keeps that text, and pydantic takes it for the bytes."""
     before: list[bytes] = []
     after: list[bytes] = []
-    if AnyType in form.traits.kinds:
-        replace_leaves(data, bytes, before.append)
+    replace_leaves(data, bytes, before.append)
+    if not before:
+        return False
     try:
-        replace_leaves(before and form.plain(form.parse(text, CALL)), bytes, after.append)
+        replace_leaves(form.plain(form.parse(text, CALL)), bytes, after.append)
     except DecodeError:  # the node will say what is wrong
         return False
-    return len(after) < len(before)
+    return not Counter(before) <= Counter(after)
 
 
 def _spelled(word: bool, parameter: Parameter | None) -> int | str:

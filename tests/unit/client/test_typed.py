@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from decimal import Decimal
 from typing import Any, NamedTuple
 
 import pytest
+from pydantic import SecretBytes
 
 from pyraft_fast import Machine, RaftNode, write
 from pyraft_fast._calling.methods import Waiting
@@ -16,7 +18,9 @@ from pyraft_fast._native._resp import Parser, ReplyParser, encode, encode_comman
 from pyraft_fast.client._typed import asking, written
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
+from pyraft_fast.machines._classes.shape import shape_of
 from tests.unit.legacy.log_runner import Bench
+from tests.unit.machines.bench import machine
 
 
 class Part(NamedTuple):
@@ -95,6 +99,23 @@ def test_bytes_under_any_are_refused(files: Any) -> None:
     assert files.mixed((b"\x89", "text")) == b"\x89"
     with pytest.raises(CommandError, match="would arrive as base64"):
         files.mixed((b"\x89", {"scan": b"\x89"}))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (Iterable[bytes], [b"\x89"]),
+        (OrderedDict[str, bytes], OrderedDict(scan=b"\x89")),
+        (list[SecretBytes], [SecretBytes(b"\x89")]),
+    ],
+)
+def test_bytes_that_pydantic_would_read_as_their_base64_are_refused(kind, value) -> None:
+    def put(self, value) -> None: ...
+
+    put.__annotations__["value"] = kind
+    method = shape_of(machine({}, {"put": write(put)})).methods["put"]
+    with pytest.raises(CommandError, match="would arrive as base64"):
+        written(method, method.words((value,), {}))
 
 
 def test_none_is_sent_where_it_can_be_told_from_a_text(files: Any) -> None:

@@ -6,7 +6,7 @@
 | `("read", lines)` | runs statements as a read |
 | `("meddle", lines)` | runs statements as a read that tries to change the state |
 | `("put", "key, value")` | passes typed arguments, and gets a typed answer |
-| `("send", "key, value")` | the same, as our client does it over a connection |
+| `("send", "key, value")` | the same, as text, which our client sends to release 0.6 |
 | `("wait", seconds)` | lets time pass |
 | `("restart",)`, `("failover",)` | restarts from a snapshot and from the log; changes the leader |
 | `("release", number)` | deploys release 1 or 2 over the data of the other |
@@ -232,7 +232,12 @@ class Player:
 
     def _send(self, entry: str) -> None:
         send = shape_of(self.names["M"]).methods["send"]
-        words = written(send, send.words((eval(self._own(entry), self.names),), {}))
+        try:
+            words = written(send, send.words((eval(self._own(entry), self.names),), {}))
+        except CommandError as error:  # text cannot carry binary data in an `Iterable`
+            assert "base64" in str(error) and send.parameters[0].form.traits.has_two_forms
+            self._put(entry)
+            return
         answer = self.cluster.command(send.pinned, words[1].decode())
         received = send.answer.take(over_the_wire(answer, 3))
         wanted = exactly(self._stored(entry), self._hidden)

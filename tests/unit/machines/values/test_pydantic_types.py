@@ -30,6 +30,7 @@ from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.value_type import ValueType, noting
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.values import ways
 
 ID = UUID(int=7)
 
@@ -116,7 +117,7 @@ PLAIN = [
 ]  # fmt: skip
 VALIDATED = [
     (pydantic.ByteSize, "1kb"), (pydantic.Base64Bytes, "YWI="), (pydantic.Base64Str, "YWI="),
-    (pydantic.Json, '{"a": [1]}'), (pydantic.Json[list[int]], "[1]"), (pydantic.SecretBytes, b"s"),
+    (pydantic.Json, '{"a": [1]}'), (pydantic.Json[list[int]], "[1]"),
     (pydantic.AnyUrl | str, "no url"), (pydantic.IPvAnyAddress, "::1"), (pydantic.Secret[int], 5),
     (pydantic.ImportString, "math.pi"), (pydantic.PostgresDsn, "postgres://a@b/c"),
     (Annotated[Point, PlainValidator(read_point), PlainSerializer(lambda one: one.x)], 5),
@@ -130,6 +131,15 @@ def test_a_value_comes_back_as_it_was(kind: Any, given: Any) -> None:
     check_round_trips(model, model(value=given))
     if given is not None and any(kind is one for one, _ in PLAIN):
         check_round_trips(kind, given)
+
+
+@pytest.mark.parametrize("way", [ways.stored, ways.sent, ways.answered])
+@pytest.mark.parametrize(
+    ("kind", "given"), [(pydantic.SecretBytes, b"\x89"), (pydantic.Secret[int], 5)]
+)
+def test_a_secret_keeps_the_value_that_its_repr_hides(way, kind, given) -> None:
+    model = ways.model(kind)
+    assert way(model, model(value=given)).value.get_secret_value() == given
 
 
 def test_a_redis_client_writes_and_reads_an_alternative_without_its_tag() -> None:
