@@ -3,6 +3,7 @@
 import random
 import sys
 
+from pyraft_fast.errors import CommandError
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.programs import kinds, scope
 
@@ -44,7 +45,7 @@ def history(seed):
         return draw.record(rng.choice([*kinds.RECORDS]), fields)
 
     key = draw.allowed(draw.key, lambda kind: kind.has("path", "address"))
-    row = draw.allowed(row_kind)
+    row = draw.allowed(row_kind, lambda kind: kind.has(*kinds.NEWER))
     source = kinds.declarations(kinds.Changes(), key, row)
     names = scope.load(source + TABLE.format(key=key.text, row=row.text))
     steps = [f"{kinds.value(rng, key, is_key=True)}, {kinds.value(rng, row)}" for _ in range(12)]
@@ -52,7 +53,10 @@ def history(seed):
     with Cluster(names["Rows"], nodes=1) as cluster:
         rows = cluster[names["Rows"]]
         for at in range(len(steps)):
-            orders = rows.step(at), rows.order()
+            try:
+                orders = rows.step(at), rows.order()
+            except CommandError:  # both releases must refuse the same rows
+                orders = None, rows.order()
             yield orders, dict(cluster.node.store.databases.enter("rows.rows").data)
 
 
