@@ -17,6 +17,14 @@ from tests.e2e.zookeeper.protocol import Client, word
 JAR = Path("/usr/share/java/zookeeper.jar")
 JAVA = ("java", "-Xmx512m")
 HAS_ZOOKEEPER = JAR.exists() and shutil.which("java") is not None
+WITHOUT_SWEEPS = """
+import sys
+from pyraft_fast._server.zookeeper import reaper
+from pyraft_fast.cli import main
+
+reaper.CONTAINER_TICKS *= 10**6
+sys.exit(main())
+"""
 
 
 def wait_serving(port: int) -> None:
@@ -50,8 +58,12 @@ class Ensemble(Cluster):
 
 
 @contextlib.contextmanager
-def ensemble(folder: Path, count: int, *flags: str) -> Iterator[Ensemble]:
+def ensemble(folder: Path, count: int, *flags: str, sweeps: bool = True) -> Iterator[Ensemble]:
+    """Run nodes. Without `sweeps`, they keep containers and TTL nodes that are due."""
     made = Ensemble(folder, count, *flags)
+    if not sweeps:
+        for node in made.nodes:
+            node.program = ["-c", WITHOUT_SWEEPS]
     try:
         made.launch()
         yield made
@@ -74,7 +86,7 @@ def kazoo(hosts: str, **options: Any) -> Iterator[KazooClient]:
 
 @contextlib.contextmanager
 def real_zookeeper(folder: Path, count: int) -> Iterator[dict[int, int]]:
-    """Run ZooKeeper servers, and yield their pids by client port."""
+    """Run ZooKeeper servers without sweeps, and yield their pids by client port."""
     members = [f"server.{n}=127.0.0.1:{free_port()}:{free_port()}" for n in range(1, count + 1)]
     servers: dict[int, subprocess.Popen[bytes]] = {}
     try:
@@ -91,9 +103,10 @@ def real_zookeeper(folder: Path, count: int) -> Iterator[dict[int, int]]:
             (home / "zoo.cfg").write_text("\n".join(lines))
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
             with_ttl = "-Dzookeeper.extendedTypesEnabled=true"
+            without_sweeps = f"-Dznode.container.checkIntervalMs={10**9}"
             with (home / "output").open("wb") as output:
                 servers[port] = subprocess.Popen(
-                    [*JAVA, with_ttl, "-cp", JAR, main, home / "zoo.cfg"],
+                    [*JAVA, with_ttl, without_sweeps, "-cp", JAR, main, home / "zoo.cfg"],
                     stdout=output, stderr=output,
                 )  # fmt: skip
         for port in servers:

@@ -33,7 +33,8 @@ WITH_STAT = {3, 4, 5, 6, 7, 12, 15, 19, 21}  # opcodes whose reply ends in one
 @pytest.fixture(scope="module")
 def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[int]]:
     folder: Path = tmp_path_factory.mktemp("servers")
-    with real_zookeeper(folder, 1) as real, ensemble(folder, 1) as ours:
+    # Otherwise each server would remove empty containers at a moment of its own.
+    with real_zookeeper(folder, 1) as real, ensemble(folder, 1, sweeps=False) as ours:
         yield [*real, *ours.ports.values()]
 
 
