@@ -78,13 +78,19 @@ class Diary:
 
     def __init__(self, path: Path) -> None:
         self.path = path
+        self._lines: list[Line] = []
+        self._read_bytes = 0
 
     def lines(self) -> list[Line]:
-        *whole, _ = self.path.read_text().split("\n")  # the last line may be half written
-        words = (line.split() for line in whole)
-        return [
-            Line(float(at), nid, kind, int(token), what) for at, nid, kind, token, what in words
-        ]
+        """All lines so far. Only new ones are parsed, since tests poll a file that grows fast."""
+        with self.path.open("rb") as file:
+            file.seek(self._read_bytes)
+            *whole, _ = file.read().split(b"\n")  # the last line may be half written
+        for line in whole:
+            at, nid, kind, token, what = line.decode().split()
+            self._lines.append(Line(float(at), nid, kind, int(token), what))
+            self._read_bytes += len(line) + 1
+        return self._lines
 
     def token(self) -> int:
         """The token of the newest task."""
