@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import redis
 
 from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast.client import Client
@@ -125,8 +126,11 @@ def test_the_release_before_does_not_serve_once_the_level_has_risen(tmp_path: Pa
         assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
         third.env = old
         third.start()
-        eventually(lambda: third not in made.running(), what=third.text)
-        assert "needs release 0.9" in third.text()
+        eventually(lambda: "needs release 0.9" in third.text(), what=third.text)
+        # It stops, unless it has heard from the newer nodes first. Then it answers LOADING.
+        with pytest.raises((redis.ConnectionError, redis.BusyLoadingError)):
+            ask(third, "GET", "key")
+        third.stop()
 
         third.env = {}
         third.start()

@@ -86,7 +86,9 @@ class Load:
             seat, version = self.rng.randrange(2 * ITEMS), self.rng.choice([*RELEASES])
             try:
                 ask(self.rng.choice(self.nodes), f"seats.add@{version}", f"s{seat}", EURO[version])
-            except (redis.ResponseError, redis.BusyLoadingError) as error:
+            except redis.BusyLoadingError:
+                continue  # the node is catching up, and the call did not run
+            except redis.ResponseError as error:
                 if str(error).startswith("UNCERTAIN"):
                     self.uncertain[seat] += 1
                 else:
