@@ -78,19 +78,13 @@ class Diary:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._lines: list[Line] = []
-        self._read_bytes = 0
 
     def lines(self) -> list[Line]:
-        """All lines so far. Only new ones are parsed, since tests poll a file that grows fast."""
-        with self.path.open("rb") as file:
-            file.seek(self._read_bytes)
-            *whole, _ = file.read().split(b"\n")  # the last line may be half written
-        for line in whole:
-            at, nid, kind, token, what = line.decode().split()
-            self._lines.append(Line(float(at), nid, kind, int(token), what))
-            self._read_bytes += len(line) + 1
-        return self._lines
+        *whole, _ = self.path.read_text().split("\n")  # the last line may be half written
+        words = (line.split() for line in whole)
+        return [
+            Line(float(at), nid, kind, int(token), what) for at, nid, kind, token, what in words
+        ]
 
     def token(self) -> int:
         """The token of the newest task."""
@@ -162,8 +156,9 @@ def cut_off(leader: Node, others_begin: Callable[[], object]) -> None:
 FAULTS = [killed, stopped, deposed, cut_off]
 
 
-def rounds(folder: Path, count: int) -> None:
-    rng = random.Random(count)
+def rounds(folder: Path, count: int, seed: int) -> None:
+    """About half of the rounds wait six seconds for a lease to end."""
+    rng = random.Random(seed)
     faults = [rng.choice(FAULTS) for _ in range(count - len(FAULTS))] + FAULTS
     rng.shuffle(faults)
     with three_with_tasks(folder) as (three, diary):
@@ -180,7 +175,7 @@ def rounds(folder: Path, count: int) -> None:
 
 
 def test_the_tasks_of_two_nodes_never_run_at_once(tmp_path: Path) -> None:
-    rounds(tmp_path, 5)
+    rounds(tmp_path, 5, seed=5)
 
 
 def test_a_leader_that_stood_still_ends_its_tasks_and_its_token_is_refused(tmp_path: Path) -> None:
@@ -211,5 +206,6 @@ def ended(diary: Diary, token: int) -> list[Line]:
 
 
 @pytest.mark.long
-def test_the_tasks_of_two_nodes_never_run_at_once_for_long(tmp_path: Path) -> None:
-    rounds(tmp_path, 60)
+@pytest.mark.parametrize("seed", range(3))
+def test_the_tasks_of_two_nodes_never_run_at_once_for_long(tmp_path: Path, seed: int) -> None:
+    rounds(tmp_path, 20, seed)
