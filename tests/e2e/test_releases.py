@@ -32,7 +32,7 @@ from tests.unit.machines.seats import EURO, RELEASES, First, Renamed, Seat, Seco
 ITEMS = 2500  # too many for one log entry
 REASONS = re.compile(
     r"has version \d|read-only while|nodes? [\d, ]+ do(es)? not have it|not reported|"
-    r"is stopping|leader|majority|load|start",
+    r"is stopping|leader|majority|start",
     re.IGNORECASE,
 )
 
