@@ -70,6 +70,7 @@ MEANINGS = st.builds(
     st.booleans(),
     st.integers(0, 2),
     st.sampled_from([(), (1, 1, 1, 0, 1), (2, -1, 2, 0, 1)]),
+    st.integers(0, 3),
 )
 OFFERS = st.dictionaries(
     st.sampled_from("xy"), st.lists(MEANINGS, min_size=1, max_size=3).map(tuple)
