@@ -196,6 +196,8 @@ class Network:
     def send(self, stream: Stream, data: bytes) -> None:
         """Send one write to the other end."""
         other = stream.other
+        if other is None and stream.get_write_buffer_size():
+            stream.queued += len(data)  # stuck too; if it vanished, it would count as sent
         if stream.is_closed or other is None or stream.process.is_dead or stream.is_swallowed:
             return
         if other.process.is_dead and not stream.is_breaking:
