@@ -14,7 +14,9 @@ from unittest import mock
 
 from pyraft_fast._consensus import disk_space
 from pyraft_fast._consensus.disk_space import TAIL_BYTES_MAX
+from pyraft_fast._consensus.transport import sender
 from pyraft_fast._consensus.transport.silence import SILENT_SECONDS
+from pyraft_fast._limits import PEER_QUEUE_BYTES_MAX
 from tests.sim import patches
 from tests.unit.raft.invariants import require
 
@@ -26,6 +28,12 @@ BALLAST_KEYS: Final = 25  # one entry each, which is more than most runs keep be
 WRITE_SECONDS: Final = 0.1
 CATCH_UP_SECONDS: Final = 60.0
 SENDING: Final = "sending the snapshot"
+# Other phases shrink these. A queue that is smaller than the leader's window drops entries, and the
+# probes after each drop would fill a slow link.
+SHIPPED_LIMITS: Final = (
+    (disk_space, "TAIL_BYTES_MAX", TAIL_BYTES_MAX),
+    (sender, "PEER_QUEUE_BYTES_MAX", PEER_QUEUE_BYTES_MAX),
+)
 
 
 class Distance:
@@ -47,8 +55,7 @@ class Distance:
         simulation.connections.spawn(self._keep_busy(near))
         self._slow_down(far, near)
         with ExitStack() as stack:
-            stack.enter_context(mock.patch.object(disk_space, "TAIL_BYTES_MAX", TAIL_BYTES_MAX))
-            for replacement in patches.slow_loads(0.005):
+            for replacement in (*SHIPPED_LIMITS, *patches.slow_loads(0.005)):
                 stack.enter_context(mock.patch.object(*replacement))
             self._bring_back(far, near)
         far.is_held, self._is_over = False, True
