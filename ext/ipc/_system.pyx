@@ -197,5 +197,5 @@ def report_crashes(memory):
 
 
 def interrupt(unsigned long thread, kind):
-    """Raise an exception of this class in a thread when it next runs Python code. None cancels."""
-    PyThreadState_SetAsyncExc(thread, NULL if kind is None else <PyObject*> kind)
+    """Raise an exception of this class in a thread when it next runs Python code."""
+    PyThreadState_SetAsyncExc(thread, <PyObject*> kind)

@@ -142,6 +142,10 @@ def wait_for_event(event: threading.Event, seconds: float) -> bool:
     return event.is_set()
 
 
+def raise_pending_interruption() -> None:
+    """Python does that on entering any function that is not compiled, such as this one."""
+
+
 def _keep_hub(is_needed: Callable[[], bool]) -> Any:
     """Give this thread's hub a timer. Without any, it takes waiting for a thread for a deadlock."""
     timer = sys.modules["gevent"].get_hub().loop.timer(HUB_SECONDS, HUB_SECONDS)

@@ -15,6 +15,7 @@ from typing import Any, Final
 from pyraft_fast._commands.state import rules, ttl_pause
 from pyraft_fast._commands.state.computed import Executor, Interrupted
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.os_threads import raise_pending_interruption
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._system import interrupt
 from pyraft_fast._server.host import Host
@@ -59,13 +60,17 @@ class Watch:
             self.is_interrupting = False
 
     def disarm(self) -> bool:
-        """End the command, and cancel an interruption that has not struck yet.
+        """End the command, in its thread, and use up an interruption that has not struck yet.
 
         Returns whether one was sent. It may still strike in here, and then this must be repeated.
         """
         self.command = ""
         with self.lock:
-            interrupt(self.thread, None)
+            # Cancelling it would make Python 3.11 hang under a debugger, profiler or coverage.
+            try:  # noqa: SIM105 - it would strike while `suppress` is being created
+                raise_pending_interruption()
+            except Interrupted:
+                pass
             was_sent = self.is_interrupting
             self.is_interrupting = False
         return was_sent

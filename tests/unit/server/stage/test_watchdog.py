@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import re
+import subprocess
+import sys
 import threading
 
 import pytest
@@ -120,3 +122,17 @@ def test_limits_still_hold_after_a_warning_has_failed(node, monkeypatch, caplog)
         patch.setattr(node, "log_warn", log_warn)
         assert "was interrupted after 1 s" in client.ask("photos.search")
     assert "the log is full" in caplog.text
+
+
+def test_a_late_interruption_hits_no_other_code_and_profilers_still_work():
+    program = """if True:
+        import operator, sys, unittest.mock
+        from pyraft_fast._server.stage.watches import HandlerWatch
+        watch = HandlerWatch(unittest.mock.Mock())
+        watch.command = "photos.count"
+        # No Python code runs between these two calls.
+        _, was_sent = map(operator.methodcaller("__call__"), [watch.interrupt, watch.disarm])
+        sys.setprofile(lambda *event: None)
+        assert (lambda: was_sent)()
+    """
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=30)
