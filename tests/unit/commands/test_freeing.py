@@ -9,6 +9,7 @@ from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.types import LongList, RedisList, RedisSet, SortedSet
 from pyraft_fast._native._entry import packb
+from pyraft_fast._native._keyspace import layout_holds
 from pyraft_fast._storage.parts import PartJoiner
 from tests.unit.commands.fake_node import at_level
 
@@ -41,6 +42,8 @@ def finish_jobs(node):
 @pytest.mark.parametrize("make", SHAPES)
 @pytest.mark.parametrize("line", ["unlink key", "flushall async", "pexpire key 1"])
 def test_a_large_value_goes_at_once_and_is_freed_in_steps(node, make, line):
+    if line == "flushall async" and not layout_holds:
+        pytest.skip("the public API cannot move a dict's table, so the plain way clears it at once")
     names = [f"name {number}" for number in range(COUNT)]
     references = sum(map(sys.getrefcount, names))
     node.data["key"] = make(names)
