@@ -138,9 +138,20 @@ def rdb_entries(
                     continue
                 if isinstance(plain, (list, dict)) and not plain:
                     raise CommandError("it is empty, and Redis has no empty collections")
-                yield Key(database, str(key), deadline, value_of(code, plain, shift_ms), "")
+                value = value_of(code, plain, shift_ms)
+                if _has_colliding_names(code, plain):
+                    raise CommandError("two of its fields or members differ only in type")
+                yield Key(database, str(key), deadline, value, "")
             except CommandError as error:
                 yield Key(database, str(key), deadline, (STRING, ""), str(error))
+
+
+def _has_colliding_names(code: int, plain: Any) -> bool:
+    """Whether two fields or members become the same text, as a handler's 7 and "7" do."""
+    if code not in (codes.HASH, codes.EXPIRING_HASH, codes.SET):
+        return False
+    names = plain[::3] if code == codes.EXPIRING_HASH else plain
+    return len(set(map(type, names))) > 1 and len(set(map(shown, names))) < len(names)
 
 
 def _is_long(store: Store, words: Words) -> bool:

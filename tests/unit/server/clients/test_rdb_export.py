@@ -6,6 +6,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pyraft_fast._commands.data.dump import rdb_entries
+from pyraft_fast._commands.state import codes
+from pyraft_fast._commands.types import ExpiringHash, RedisSet
 from pyraft_fast._tools.data.files import copy_file
 from tests.unit.server.fake import FakeLog, eventually, running
 
@@ -32,6 +35,24 @@ def test_the_node_logs_what_an_rdb_file_lacks(node, caplog) -> None:
         eventually(lambda: "an RDB export lacks" in caplog.text)
     assert all(f"'{key}' in database 0" in caplog.text for key in LEFT_OUT)
     assert caplog.text.count("in database 0") == len(LEFT_OUT)
+
+
+@pytest.mark.parametrize("name", [1, b"1"])
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda first, second: {first: "a", second: "b"},
+        lambda first, second: ExpiringHash.of_flat([first, "a", 5000, second, "b", None]),
+        lambda first, second: RedisSet([first, second]),
+    ],
+    ids=["hash", "hash with deadlines", "set"],
+)
+def test_an_export_does_not_merge_names_that_differ_only_in_type(make, name) -> None:
+    items = [("key", *codes.freeze(make(name, other)), None) for other in ("1", "2")]
+    same, different = rdb_entries(items, 0)
+    assert "differ only in type" in same.trouble
+    assert not different.trouble
+    assert sorted(different.value[1]) == ["1", "2"]
 
 
 def test_importing_a_backup_keeps_records_and_tells_of_renamed_keys(node, tmp_path) -> None:
