@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.cluster import alive, connect, eventually
-from tests.e2e.web_servers import ENVIRONMENT, EXAMPLES, WebServer
+from tests.e2e.web_servers import ENVIRONMENT, EXAMPLES, UVICORN_HEALTH_CHECK, WebServer
 
 CONDUIT = EXAMPLES / "conduit"
 ARTICLES = 2000
@@ -56,7 +56,7 @@ class Server(WebServer):
     def __init__(self, folder: Path, nid: str) -> None:
         shutil.copytree(CONDUIT, folder / nid)
         command = "-B -m uvicorn conduit.app:app --workers 2 --port PORT --no-access-log"
-        super().__init__(folder / nid, f"{command} --timeout-worker-healthcheck 60", nid)
+        super().__init__(folder / nid, f"{command} {UVICORN_HEALTH_CHECK}", nid)
         self.flags = ""
         self.in_rotation = threading.Lock()  # a load balancer drains a server before it stops
         state = self.folder / "conduit" / "state.py"  # so that the job outlasts a failover

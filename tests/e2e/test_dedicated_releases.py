@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import WAIT_SECONDS, connect, eventually
-from tests.e2e.web_servers import NO_ANSWER, WebServer, family_of
+from tests.e2e.web_servers import NO_ANSWER, UVICORN_HEALTH_CHECK, WebServer, family_of
 
 pytestmark = pytest.mark.long
 
@@ -55,7 +55,7 @@ async def lifespan(app):
 app = Starlette(routes=[Route("/", buy)], lifespan=lifespan)
 """
 SERVERS = {
-    "uvicorn": "-m uvicorn shop:app --workers 2 --port PORT --timeout-worker-healthcheck 60",
+    "uvicorn": f"-m uvicorn shop:app --workers 2 --port PORT {UVICORN_HEALTH_CHECK}",
     "gunicorn": "-m gunicorn shop:app -w 2 -b 127.0.0.1:PORT -k uvicorn_worker.UvicornWorker",
 }
 

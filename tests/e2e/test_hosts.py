@@ -17,7 +17,7 @@ import pytest
 import redis
 
 from tests.e2e.cluster import alive, connect, eventually
-from tests.e2e.web_servers import NO_ANSWER, WebServer
+from tests.e2e.web_servers import NO_ANSWER, UVICORN_HEALTH_CHECK, WebServer
 
 pytestmark = pytest.mark.long
 
@@ -36,7 +36,7 @@ HOSTS = {
     "gunicorn": Host(GUNICORN),
     "preload": Host(f"{GUNICORN} --preload", reloads_code=False),
     "max-requests": Host(f"{GUNICORN} --max-requests 40"),
-    "uvicorn": Host(f"{UVICORN} --timeout-worker-healthcheck 60"),
+    "uvicorn": Host(f"{UVICORN} {UVICORN_HEALTH_CHECK}"),
     "pool": Host("pool.py PORT", reloads_code=False),
 }
 CASES = [(name, "") for name in HOSTS] + [(name, "--dedicated") for name in HOSTS if name != "pool"]

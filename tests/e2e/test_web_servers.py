@@ -27,7 +27,14 @@ from tests.e2e.cluster import (
     eventually,
     free_port,
 )
-from tests.e2e.web_servers import ENVIRONMENT, EXAMPLES, NO_ANSWER, WALLET, WebServer
+from tests.e2e.web_servers import (
+    ENVIRONMENT,
+    EXAMPLES,
+    NO_ANSWER,
+    UVICORN_HEALTH_CHECK,
+    WALLET,
+    WebServer,
+)
 
 GUNICORN_HOOKS = """
 def post_worker_init(worker):
@@ -218,7 +225,7 @@ def test_a_server_that_waits_for_members_names_them_and_can_be_stopped(
 @pytest.mark.long
 @pytest.mark.parametrize("flag", ["", "--dedicated"])
 def test_the_workers_of_a_reload_do_not_wait_for_the_node(serve: Serve, flag: str) -> None:
-    command = "-m uvicorn app:app --port PORT --workers 2 --timeout-worker-healthcheck 60"
+    command = f"-m uvicorn app:app --port PORT --workers 2 {UVICORN_HEALTH_CHECK}"
     server = serve("counter.py", command)
     (server.folder / "app.py").write_text(LIFESPAN)
     server.start(flag)

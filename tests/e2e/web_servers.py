@@ -26,6 +26,9 @@ EXAMPLES = ROOT / "examples"
 WALLET = ROOT / "tests" / "e2e" / "wallet"  # a FastAPI project whose money must add up
 ENVIRONMENT = {**{k: v for k, v in os.environ.items() if k != "NODE"}, "PYTHONPATH": str(ROOT)}
 NO_ANSWER = (OSError, http.client.HTTPException)
+# Long enough for a start on a busy host, but shorter than our waits: if a worker dies during its
+# check, uvicorn does nothing else until that times out.
+UVICORN_HEALTH_CHECK = f"--timeout-worker-healthcheck {WAIT_SECONDS / 2:.0f}"
 
 
 def family_of(pid: int) -> list[int]:
