@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from pyraft_fast._ipc.os_threads import start_thread
+from pyraft_fast._ipc.os_threads import run_greenlets, start_thread
 from pyraft_fast.future import Future
 
 
@@ -63,6 +63,7 @@ class LoopThread:
         # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
         loop = self.loop
+        run_greenlets(loop)
         run_until_stopped(loop)
         for task in asyncio.all_tasks(loop):
             task.cancel()

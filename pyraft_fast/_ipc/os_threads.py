@@ -190,7 +190,11 @@ def start_apart(start: Callable[[], T]) -> T:
 
 
 def run_greenlets(loop: asyncio.AbstractEventLoop) -> None:
-    """Under gevent, make a loop give way now and then to the "threads" that it has started."""
+    """Under gevent, make a loop give way now and then to its thread's hub.
+
+    The hub runs the "threads" that the loop has started. It also wakes whoever waits for a lock
+    that this thread was the first to take, such as that of an import.
+    """
     if _monkey() is not None:
 
         def turn() -> None:
