@@ -21,7 +21,7 @@ class DeferredNode(RaftNode):
         self._build = build
 
     def start(self) -> None:
-        """See `Life.start`. Raises ConfigError if the flags are still missing."""
+        """See `Lifecycle.start`. Raises ConfigError if the flags are still missing."""
         if self.shutdown_flag:
             self._stopped.wait()
         if self._stopped.is_set():

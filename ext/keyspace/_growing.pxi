@@ -28,7 +28,7 @@ layout_holds = dict_growth_check()
 
 
 cdef class GrowingDict(dict):
-    """Call `stay` before changing this dict by any means other than `put` and `drop`."""
+    """Call `cancel_growth` before changing this dict by any means other than `put` and `drop`."""
 
     cdef dict_growth growth
     cdef size_t added  # keys, ever

@@ -4,7 +4,7 @@ A command's target in the log names its database (`_commands.targets`).
 
 A handler simply sees its database's store as `node.store`. Shared state, such as the time, is
 copied into a store when it is entered. A program's own handlers work in database 0, unless they ask
-for their caller's (`handler_databases`).
+for their caller's (`handlers.databases`).
 
 A store with a name instead of a number belongs to the program or the system, and holds things like
 the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore it.

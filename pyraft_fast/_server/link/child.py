@@ -42,7 +42,7 @@ def spawner(settings: Settings, listener: socket.socket, lock_fd: int) -> Spawn:
 
 
 class ConsensusChild:
-    """Implements `consensus_link.Consensus` with a real process. Loop thread only."""
+    """Implements `consensus.Consensus` with a real process. Loop thread only."""
 
     def __init__(
         self,
