@@ -321,7 +321,7 @@ from pyraft_fast import raft
 
 node = raft.make_default_node()
 node.start()
-while not node.info_fields()["connected_clients"]:
+while node.request("get", "fork") != "now":
     time.sleep(0.01)
 child = os.fork()
 if child == 0:
@@ -342,6 +342,8 @@ def test_a_process_that_the_program_forked_holds_nothing_of_the_node(
     eventually(node.answers)
     told = tmp_path / "log.child"
     with socket.create_connection(("127.0.0.1", node.port), timeout=10) as sock:
+        sock.sendall(b"SET fork now\r\n")  # so that the child inherits this connection
+        assert sock.recv(10) == b"+OK\r\n"
         eventually(lambda: told.exists() and told.read_text().endswith("\n"))
         pid, _, answer = told.read_text().partition(" ")
         try:
