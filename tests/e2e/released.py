@@ -28,6 +28,7 @@ PREVIOUS: Final = {
     6: "834722e",
     7: "005cfcc",
     8: "9a0efaf",
+    9: "fa109ef",
 }
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """

@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 9  # the highest level that this release supports
+LEVEL: Final = 10  # the highest level that this release supports
 LEVEL_MIN: Final = 5  # lower levels are replayed, but take no new writes
 # The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
@@ -34,6 +34,7 @@ NEEDS_RELEASE: Final = {
     7: "this cluster needs release 0.7 or later",
     8: "this cluster needs release 0.8 or later",
     9: "this cluster needs release 0.9 or later",
+    10: "this cluster needs release 0.10 or later",
 }
 AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
