@@ -73,9 +73,6 @@ USERS_CHARS_MAX: Final = 16 * MIB  # the rules of all users
 FEED_CHANGES_MAX: Final = 10_000  # recent changes that a node keeps for the change feed
 FEED_BYTES_MAX: Final = 64 * MIB  # the values in those changes
 
-# How many recently used collections stay Python objects. Older ones are packed.
-WARM_MAX: Final = 4096
-
 # Batches and the log
 BATCH_BYTES_SOFT: Final = 1 * MIB  # a turn's batch is closed past this
 BATCH_COMMANDS_SOFT: Final = 4096  # likewise
@@ -89,7 +86,6 @@ RECORD_BYTES_MAX: Final = 80 * MIB  # header and payload of one log record
 PENDING_BATCHES_MAX: Final = 256  # proposed by this node and not yet applied
 PENDING_BYTES_MAX: Final = 64 * MIB
 LOG_CACHE_BYTES_MAX: Final = 64 * MIB  # entries consensus keeps in memory
-LOG_CACHE_ENTRIES_MAX: Final = 64 * KIB
 # Cached entries a few seconds old are released at this size.
 LOG_RELEASED_BYTES_MIN: Final = 1 * MIB
 UNCOMMITTED_BYTES_MAX: Final = 64 * MIB  # a leader's entries that no majority has yet

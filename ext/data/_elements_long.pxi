@@ -2,10 +2,6 @@
 #
 # These are methods of `LongList`; see _commands/types/long_lists.py.
 
-cdef enum:
-    END_MAX = 256
-
-LONG_END_MAX = END_MAX  # elements at an end, before some of them become a block
 cdef object _append = deque.append
 cdef object _pop = deque.pop
 cdef object _popleft = deque.popleft
@@ -19,11 +15,15 @@ cdef class Middle:
     cdef public object blocks
     cdef public object sizes  # of the blocks
     cdef public Py_ssize_t inner  # elements in front and in all blocks
-    cdef public bint is_even  # all blocks have the usual size
+    cdef readonly Py_ssize_t block_size  # an end that is twice as long gives up a block
+    cdef public bint is_even  # all blocks have that size
 
     def __cinit__(self):
         self.front, self.blocks, self.sizes = deque(), deque(), deque()
         self.inner, self.is_even = 0, True
+
+    def __init__(self, Py_ssize_t block_size, /):
+        self.block_size = block_size
 
 
 @cython.binding(True)
@@ -37,7 +37,7 @@ def long_push(self, value, /):
     """Append an element; returns how many there are."""
     cdef Middle middle = self.middle
     _append(self, value)
-    if deque_length(self) >= END_MAX:
+    if deque_length(self) >= 2 * middle.block_size:
         self.pack_last()
     return middle.inner + deque_length(self)
 
@@ -48,7 +48,7 @@ def long_appendleft(self, value, /):
     cdef Middle middle = self.middle
     middle.front.appendleft(value)
     middle.inner += 1
-    if deque_length(middle.front) >= END_MAX:
+    if deque_length(middle.front) >= 2 * middle.block_size:
         self.pack_first()
 
 

@@ -59,12 +59,10 @@ cdef extern from "pythread.h":
 
 ctypedef unsigned long long u64
 
+include "thresholds.pxi"
 include "_keyspace_digest.pxi"
 
 cdef enum:
-    KEYS_MAX = 1024  # tracked per command; beyond this, only the command's name counts
-    SCAN_MAX = 4096  # keys scanned when a handler asks for all values
-    PLAIN_LIST_MAX = 10_000  # elements; copying more for each command would be too slow
     SHOWN_MAX = 128  # characters of a key in an error
     COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one
 
@@ -111,7 +109,7 @@ cdef class Keyspace(GrowingDict):
     cdef Deadlines deadlines  # deadlines of its keys, if it has some
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
     cdef object warm  # their keys, oldest first
-    cdef Py_ssize_t scanned  # the work of views; see SCANNED_MAX
+    cdef Py_ssize_t scanned  # the work of views; see sizes.view_elements_max
     cdef public bint keeps_raw  # its containers may hold raw texts; see _keyspace_raw.pxi
     cdef set exposed  # the keys of large containers that hold none, and get none
     cdef Py_ssize_t exposed_bytes  # of the hashes' and lists' raw texts that programs have fetched
@@ -371,7 +369,7 @@ cdef class Keyspace(GrowingDict):
         cdef bint is_list = (
             tracker.has_plain_lists and (is_writing or not tracker.may_change())
             and (isinstance(value, deque) or (type(value) is list and tracker.is_other_thread()))
-            and len(value) <= PLAIN_LIST_MAX
+            and len(value) <= sizes.plain_list_max
         )
         expose(self, key, value)
         if is_writing and not is_list and isinstance(value, deque):

@@ -18,7 +18,7 @@ cdef class ChangeDigest:
     cdef dict written  # has the keys that were set or removed
     cdef dict fetched  # key -> the digest of its container when it was handed out
     cdef bint is_cleared  # all earlier keys were removed
-    cdef bint has_overflowed  # there were more than KEYS_MAX, so only the command's name counts
+    cdef bint has_overflowed  # there were too many keys, so only the command's name counts
     cdef list log  # alternating names and digests, from `DigestedCommand`
 
     def __cinit__(self):
@@ -80,7 +80,7 @@ cdef class ChangeDigest:
         return self.is_on and self.thread == PyThread_get_thread_ident()
 
     cdef int note_write(self, object key) except -1:
-        if PyDict_Size(self.written) < KEYS_MAX:
+        if PyDict_Size(self.written) < sizes.digested_keys_max:
             PyDict_SetItem(self.written, key, None)
         else:
             self.has_overflowed = True
@@ -89,7 +89,7 @@ cdef class ChangeDigest:
     cdef int note_fetch(self, object key, object container) except -1:
         if key in self.fetched or key in self.written:
             return 0
-        if PyDict_Size(self.fetched) < KEYS_MAX:
+        if PyDict_Size(self.fetched) < sizes.digested_keys_max:
             PyDict_SetItem(self.fetched, key, checked(container))
         else:
             self.has_overflowed = True

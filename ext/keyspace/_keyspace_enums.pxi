@@ -67,7 +67,7 @@ cdef object without_enums(object value, StoredContainers stored):
     if stored is None and isinstance(value, deque):  # whose middle is slow to reach
         held = list(value)
     chosen = None if stored is None else stored.chosen(held)
-    names = places(held) if chosen is None or len(held) <= SMALL else chosen
+    names = places(held) if chosen is None or len(held) <= sizes.saved_entries_max else chosen
     for name in names:
         item = held[name] if not PyDict_Check(held) else held.get(name)
         if is_fixed(<PyObject*> item):

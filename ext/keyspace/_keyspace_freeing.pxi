@@ -5,9 +5,6 @@
 
 from gc import get_referents
 
-cdef enum:
-    FREED_AT_ONCE_MAX = 1024  # values
-
 cdef object _popitem = dict.popitem
 cdef object _deque_pop = deque.pop
 cdef object _deque_length = deque.__len__
@@ -17,7 +14,7 @@ def is_slow_to_free(value, /):
     """Whether a stored value is worth freeing in steps."""
     if is_fixed(<PyObject*> value) or nature(value) != HOLDER:
         return False
-    return survey(value, FREED_AT_ONCE_MAX, FREED_AT_ONCE_MAX).values_left < 0
+    return survey(value, sizes.freed_values_max, sizes.freed_values_max).values_left < 0
 
 
 def free_some(list garbage not None, Py_ssize_t count, /):
@@ -40,7 +37,7 @@ cdef Py_ssize_t take_apart(object value, list garbage) except -1:
         garbage += get_referents(value)  # such as the two parts of a sorted set
         return 0
     garbage.append(value)
-    count = min(size, FREED_AT_ONCE_MAX)
+    count = min(size, sizes.freed_values_max)
     if isinstance(value, Ranks):
         value.delete(size - count, size)
     elif isinstance(value, DeadlineTable):

@@ -8,8 +8,6 @@ include "packed_cost.pxi"
 cdef enum:
     WIDE_HEAD_BYTES = 53  # how much larger a str's header is than a packed value's
     NESTED_PACKED_MAX = 8  # depth of nested containers
-    LONG_MIN = 512  # from this length on, only the middle of a list is packed
-    LONG_MAX = 65536  # up to this length, which takes some milliseconds
 
 cdef object _pack = _entry.packed
 cdef object _unpack = _entry.unpacked
@@ -41,7 +39,7 @@ def know_long(kind, /):
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def packed_list(list items not None, /):
     """Pack a block of a long list. Returns the list itself if it would not round-trip."""
-    cdef Py_ssize_t cost = PACKED_COST_MAX
+    cdef Py_ssize_t cost = sizes.packed_cost_max
     return _pack(0, items) if all_last(<PyObject*> items, NESTED_PACKED_MAX, &cost) else items
 
 
@@ -83,7 +81,7 @@ cdef object thawed(object packed, bint keeps_raw=False):
 
 cdef object packed_plain(int code, object plain):
     """Pack a value from its snapshot form. Returns None if it should be thawed instead."""
-    cdef Py_ssize_t cost = PACKED_COST_MAX, at
+    cdef Py_ssize_t cost = sizes.packed_cost_max, at
     kind = _kinds.get(code)
     if type(plain) is not (dict if code == _codes[dict] else list):
         return None
@@ -120,12 +118,12 @@ cdef object packed_text(object text):
 cdef bint is_packed_in_python(object value) except -1:
     """Whether `packed_alone` runs Python code after it has begun to copy the contents."""
     cdef int form = form_of(value)
-    return form == FORM_TREE or (form == FORM_RUN and len(value) >= LONG_MIN)
+    return form == FORM_TREE or (form == FORM_RUN and len(value) >= sizes.idle_long_list_min)
 
 
 cdef object packed_alone(object value):
     """Pack a collection that only the keyspace refers to. Returns None if that is impossible."""
-    cdef Py_ssize_t cost = PACKED_COST_MAX
+    cdef Py_ssize_t cost = sizes.packed_cost_max
     kind = type(value)
     code = _codes.get(kind)
     if code is None:
@@ -133,11 +131,11 @@ cdef object packed_alone(object value):
     form = _forms.get(kind)
     if form is None:
         return _pack(code, value) if all_last(<PyObject*> value, 0, &cost) else None
-    if len(value) <= PACKED_COST_MAX // ELEMENT_COST:
+    if len(value) <= sizes.packed_cost_max // ELEMENT_COST:
         plain = plain_of(value, form)
         if plain is not None and all_last(<PyObject*> plain, NESTED_PACKED_MAX, &cost):
             return _pack(code, plain)
-    if form == FORM_RUN and LONG_MIN <= len(value) <= LONG_MAX:
+    if form == FORM_RUN and sizes.idle_long_list_min <= len(value) <= sizes.long_list_min:
         return _long_kind(value)
     return None
 

@@ -13,7 +13,6 @@ cdef extern from "Python.h":
 ctypedef int (*SetItem)(object items, Py_ssize_t at, object item) except -1
 
 cdef enum:
-    SEARCHED_MAX = 64  # elements; a container up to this size is searched at every fetch
     EXPOSED_KEYS_MAX = 65536
     WARNED_BYTES = 8 << 20  # of raw texts that were decoded for programs
 
@@ -38,7 +37,7 @@ cdef inline int expose(Keyspace data, object key, object value) except -1:
     if not _raw_count[0] or key in data.exposed:
         return 0
     cdef Py_ssize_t before = _decoded_bytes
-    if decode_container(value) > SEARCHED_MAX:
+    if decode_container(value) > sizes.raw_search_elements_max:
         mark_exposed(data, key, value)
     if _decoded_bytes > before:
         data.exposed_bytes += _decoded_bytes - before

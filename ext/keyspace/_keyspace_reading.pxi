@@ -2,14 +2,13 @@
 #
 # The keyspace can refuse `data["a"] = 1`, but does not see `data["a"].append(1)`. So such code gets
 # copies of containers, and an error afterwards if it has changed one. Within a command, a key
-# always gives the same copy. A read gets the stored containers of a value beyond READ_COPY_MAX, and
+# always gives the same copy. A read gets the stored containers of a large value, and
 # its changes to those are not undone.
 #
 # The caller holds the data lock, and calls `end` on the copies even if the code raises.
 
 cdef enum:
     CHECK_EVERY = 16  # one in this many runs of a read handler is checked
-    READ_COPY_MAX = 256  # elements of a value, nested ones included, that a read gets as a copy
 
 
 @cython.final
@@ -24,11 +23,11 @@ cdef class ReadCopies:
         self.by_key = {}
 
     cdef object get(self, object key, object value, ChangeDigest digest):
-        cdef Py_ssize_t left = READ_COPY_MAX
+        cdef Py_ssize_t left = sizes.read_copy_values_max
         if key in self.by_key:
             return self.by_key[key]
         copy = copy_of(value, &left, self.copier)
-        if PyDict_Size(self.by_key) < KEYS_MAX:
+        if PyDict_Size(self.by_key) < sizes.digested_keys_max:
             self.by_key[key] = copy
             # `items()` has digested the original, and a copy lacks the deadlines of its fields.
             if type(copy) is not type(value):

@@ -17,7 +17,6 @@ cdef extern from "Python.h":
     void drop_ref "Py_DECREF"(PyObject* value)
 
 cdef enum:
-    IN_PLACE_BYTES_MIN = 4096  # shorter strings are cheap enough to convert and copy
     STRING_BYTES_MAX = 1 << 30
     # First bytes of msgpack values
     FIXSTR = 0xA0
@@ -89,7 +88,8 @@ cdef StringView view_of(Keyspace data, object key):
     value = <object> found
     if type(value) is str:
         if (
-            PyUnicode_GET_LENGTH(value) >= IN_PLACE_BYTES_MIN and not PyUnicode_IS_ASCII(value)
+            PyUnicode_GET_LENGTH(value) >= sizes.patched_string_bytes_min
+            and not PyUnicode_IS_ASCII(value)
             and data.warm_max >= 0 and type(key) is str and is_text(value)
         ):
             value = _pack(_codes[str], value)  # encode it once, instead of for every command
@@ -105,9 +105,10 @@ cdef bint pack_unshared(Keyspace data, object key) except -1:
     if found is NULL or data.warm_max < 0 or type(key) is not str:
         return False
     if header_size(found) and refs_of(found) == 1:
-        return (<packed_value*> found).size >= IN_PLACE_BYTES_MIN
+        return (<packed_value*> found).size >= sizes.patched_string_bytes_min
     value = thawed(<object> found) if header_size(found) else <object> found
-    if (type(value) is not str and type(value) is not bytes) or len(value) < IN_PLACE_BYTES_MIN:
+    is_string = type(value) is str or type(value) is bytes
+    if not is_string or len(value) < sizes.patched_string_bytes_min:
         return False
     if type(value) is str and not is_text(value):
         return False

@@ -317,7 +317,7 @@ cdef class KeyTracker:
                     self.note_fetch(key, data.live(key))
         if not (self.digest.is_on or self.rules().is_in_write_handler):
             return 0
-        if PyDict_Size(data) > SCAN_MAX:
+        if PyDict_Size(data) > sizes.walked_keys_max:
             self.digest.note_overflow()
             return 0
         for key in dict.keys(data):

@@ -24,9 +24,6 @@ cdef extern from "Python.h":
     Py_ssize_t PySlice_AdjustIndices(Py_ssize_t, Py_ssize_t*, Py_ssize_t*, Py_ssize_t)
 
 cdef enum:
-    # After views have scanned this many elements, the next value is unpacked. That most likely hits
-    # a large and busy one, for which scanning costs the most. It also bounds one command's work.
-    SCANNED_MAX = 1 << 17
     VIEW_COST = 16  # of opening a view, in scanned elements
     SCORE_BYTES = 9
     # First bytes of msgpack values
@@ -551,7 +548,9 @@ cdef PackedView open_view(
             return None
     count = PySequence_Fast_GET_SIZE(words)
     data.scanned += (VIEW_COST + elements + count) * max(count - 2, 1)
-    if data.scanned > SCANNED_MAX:
+    if data.scanned > sizes.view_elements_max:
+        # Unpacking now most likely hits a large and busy value, for which scanning costs the most.
+        # It also bounds one command's work.
         data.scanned = 0
         return None
     cost = (view.end - view.first) + ELEMENT_COST * elements
@@ -565,7 +564,7 @@ cdef PackedView open_view(
             cost += ELEMENT_COST + (<RawText> word).size
         elif is_write or not is_fixed(word):  # a read may look for a number, and will not find it
             return None
-    if is_write and cost > PACKED_COST_MAX:
+    if is_write and cost > sizes.packed_cost_max:
         return None
     view.data, view.key, view.is_new = data, key, packed is None
     return view

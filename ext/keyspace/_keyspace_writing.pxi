@@ -8,10 +8,6 @@
 # restores old values.
 
 cdef enum:
-    FEW = 8  # entries
-    SMALL = 64
-    RECORD_VALUES_MAX = 4096  # at all depths; such a container takes microseconds to check in full
-    RECORD_LENGTH_MAX = 1024  # of each list or dict in it, so that a long one is known at once
     NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
     PLACES_MAX = 1 << 17  # visits to shared containers; nested ones multiply when they are copied
     UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
@@ -25,7 +21,7 @@ cdef inline bint has_lifetimes(object value) except -1:
 cdef inline bint is_large_deque(object value) except -1:
     """Whether it is one of our lists, and too long to be copied for each command."""
     cdef int form = form_of(value)
-    return (form == FORM_RUN or form == FORM_BLOCKS) and len(value) > SMALL
+    return (form == FORM_RUN or form == FORM_BLOCKS) and len(value) > sizes.saved_entries_max
 
 
 cdef inline bint is_stored_as_is(object value) except -1:
@@ -37,7 +33,7 @@ cdef inline bint is_stored_as_is(object value) except -1:
 cdef class StoredContainers:
     """The containers that one command of a program has stored or fetched.
 
-    A fetched container may be large and have changed in one spot. So if it has more than FEW
+    A fetched container may be large and have changed in one spot. So if it has more than a few
     entries, we descend only into the newest one and those that the command's words name. One that
     has grown by an eighth, as after `update`, is checked in full, which costs no more than growing.
 
@@ -47,7 +43,7 @@ cdef class StoredContainers:
 
     cdef dict placed  # key -> whether its container is new, and needs a full check
     cdef dict fetched  # key -> the old contents of its container; see `kept`
-    cdef dict sizes  # key -> the old length of that container
+    cdef dict lengths  # key -> the old length of that container
     cdef object taken  # the last container that was popped
     cdef readonly object words
     cdef object checker
@@ -64,7 +60,7 @@ cdef class StoredContainers:
     cdef readonly dict unchecked  # key -> the handlers that fetched it since its last full check
 
     def __cinit__(self):
-        self.placed, self.fetched, self.sizes = {}, {}, {}
+        self.placed, self.fetched, self.lengths = {}, {}, {}
         self.with_enums = {}
         self.unsurveyed = {}
         self.unchecked = {}
@@ -115,7 +111,7 @@ cdef class StoredContainers:
         if nature(value) == HOLDER:  # older releases may have stored other values
             self.fetched[key] = None if is_large_deque(value) else self.kept(inside(value))
             if Py_TYPE(value) == &PyDict_Type or Py_TYPE(value) == &PyList_Type:
-                self.sizes[key] = len(value)
+                self.lengths[key] = len(value)
         return 0
 
     cdef bint has_grown(self, Keyspace data, object key, Py_ssize_t size) except -1:
@@ -123,12 +119,13 @@ cdef class StoredContainers:
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
         if found == NULL or (kind_of(found) != &PyDict_Type and kind_of(found) != &PyList_Type):
             return False
-        return len(<object> found) > max(FEW, size + 1 + size // 8) and self.checker.checks_growth()
+        cdef Py_ssize_t length_max = max(sizes.visited_entries_max, size + 1 + size // 8)
+        return len(<object> found) > length_max and self.checker.checks_growth()
 
     cdef object kept(self, object held):
         """A backup copy of a container. For a large dict it is partial, and wrapped in a tuple."""
-        cdef Py_ssize_t left = SMALL
-        cdef bint is_small = len(held) <= SMALL
+        cdef Py_ssize_t left = sizes.saved_entries_max
+        cdef bint is_small = len(held) <= sizes.saved_entries_max
         if PyDict_Check(held):
             copy = PyDict_Copy(held) if is_small else {}
         elif is_small:
@@ -144,7 +141,7 @@ cdef class StoredContainers:
     cpdef object chosen(self, object held):
         """The keys or indexes of the entries to descend into."""
         cdef Py_ssize_t size = len(held)
-        if size <= FEW:
+        if size <= sizes.visited_entries_max:
             return places(held)
         if not PyDict_Check(held):
             return (0, 1, size - 2, size - 1)
@@ -170,19 +167,19 @@ cdef class StoredContainers:
         cdef object held = ends_of(value, 2) if sees_ends else inside(value)  # see `chosen`
         cdef Py_ssize_t holders = 2 + (held is not value)  # its place, `one`, and perhaps `held`
         cdef Py_ssize_t size = len(value) if sees_ends else len(held)
-        cdef bint is_large = not whole and size > SMALL
+        cdef bint is_large = not whole and size > sizes.saved_entries_max
         cdef int kind
         if held is value and not is_large and form_of(value) == FORM_BLOCKS:
             held = list(value)
         if depth >= NESTED_MAX or self.places > PLACES_MAX:
             return False
-        if size > SMALL or depth >= LEVELS or size > limit_at(depth):
+        if size > sizes.saved_entries_max or depth >= LEVELS or size > limit_at(depth):
             self.is_partial = True
         if not is_large:
             kind = self.nature_in(held)
             if kind != HOLDER:
                 return kind == PLAIN
-        if size > FEW:
+        if size > sizes.visited_entries_max:
             self.is_partial = True
         for name in places(held) if whole else self.chosen(held):
             one = held[name]
@@ -255,7 +252,7 @@ cdef class StoredContainers:
         cdef list wrong = None, shared = None
         cdef int found
         self.taken = None
-        for key, size in self.sizes.items():
+        for key, size in self.lengths.items():
             if self.has_grown(data, key, size):
                 self.placed[key] = True
         for key, is_new in self.placed.items():
@@ -318,7 +315,7 @@ cdef class StoredContainers:
         cdef PyObject* value = PyDict_GetItemWithError(data, key)
         if value == NULL or nature(<object> value) != HOLDER:  # a packed value needs no check
             return ""
-        cdef Survey found = survey(<object> value, RECORD_VALUES_MAX, RECORD_LENGTH_MAX)
+        cdef Survey found = survey(<object> value, sizes.record_values_max, sizes.record_length_max)
         reason = ""
         if found.has_unstorable and found.values_left >= 0:
             reason = self.checker.strip_unstorable(key, <object> value)
@@ -459,7 +456,7 @@ cdef class WriteHandler:
         finally:
             PyDict_Clear(stored.placed)
             PyDict_Clear(stored.fetched)
-            PyDict_Clear(stored.sizes)
+            PyDict_Clear(stored.lengths)
             if stored.unsurveyed:
                 PyDict_Clear(stored.unsurveyed)
             if stored.with_enums:

@@ -1,6 +1,7 @@
 # Decodes the items of a snapshot chunk; see _entry_items.pxi. Included by _entry.pyx.
 
 include "packed_cost.pxi"
+include "thresholds.pxi"
 
 cdef enum:
     RUN_BYTES = 65536  # roughly how many bytes of items are returned as one dict
@@ -76,7 +77,7 @@ cdef object collection_in(In* source, Py_ssize_t start, Py_ssize_t end, int code
     else:
         return None
     count *= _texts_per_entry[code]
-    if end - start + count * ELEMENT_COST > PACKED_COST_MAX:
+    if end - start + count * ELEMENT_COST > sizes.packed_cost_max:
         return None
     for _ in range(count):
         if not find_text(source, &at, &size):

@@ -77,10 +77,10 @@ from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import APPEND_REPLY, MessageKind, merge_acks
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import PeerSettings, RaftWork, Role, SnapshotState, SoftState
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ProtocolError, StorageError, check
 
 TICK_SECONDS: Final = TICK_MS / 1000
-TAIL_ENTRIES: Final = 1000  # entries kept although a snapshot covers them
 SNAPSHOT_AGAIN_SECONDS: Final = 2.0  # the pause after a failed transfer
 SLOW_TICKS: Final = 100  # the interval of housekeeping
 AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
@@ -658,7 +658,9 @@ class Driver:
         """The first entry to keep for peers that lag a little or are receiving a snapshot."""
         wal = self._wal
         disk_space = self.disk_space
-        lowest = max(index + 1 - TAIL_ENTRIES, wal.begin_of_last(disk_space.tail_bytes, index))
+        lowest = max(
+            index + 1 - thresholds.tail_entries, wal.begin_of_last(disk_space.tail_bytes, index)
+        )
         floor = wal.begin_of_last(disk_space.tail_bytes_max, index)
         for nid, progress in self.raft.progress.items():
             if self._links.is_up(nid):

@@ -5,7 +5,6 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, SupportsIndex, final
 
 EARLY_END: Final[int]
-LONG_END_MAX: Final[int]
 layouts_hold: Final[bool]
 
 @final
@@ -14,7 +13,10 @@ class Middle:
     blocks: deque[Any]
     sizes: deque[int]
     inner: int
+    block_size: Final[int]
     is_even: bool
+
+    def __init__(self, block_size: int, /) -> None: ...
 
 @final
 class HashOrder:

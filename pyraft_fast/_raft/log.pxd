@@ -4,7 +4,6 @@ from pyraft_fast._native._queues cimport Numbers, Queue
 from pyraft_fast._native._wire cimport Entry
 
 cdef int KIND_CONFIG
-cdef long long LOG_CACHE_ENTRIES_MAX
 
 
 @cython.final

@@ -18,13 +18,13 @@ from typing import Final, Protocol
 
 from pyraft_fast._limits import (
     LOG_CACHE_BYTES_MAX,
-    LOG_CACHE_ENTRIES_MAX,
     LOG_RELEASED_BYTES_MIN,
 )
 from pyraft_fast._native._entry import KIND_CONFIG
 from pyraft_fast._native._queues import Numbers, Queue
 from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft.membership import Membership
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import broken, check
 
 UNKNOWN: Final = -1  # the term of an entry this node no longer has
@@ -346,12 +346,14 @@ class EntryLog:
                     continue
                 self.stable = stable
                 break
-        if self._bytes_from(0) > self._bytes_max or self._ends.size > LOG_CACHE_ENTRIES_MAX:
+        if self._bytes_from(0) > self._bytes_max or self._ends.size > thresholds.cached_entries_max:
             self._trim()
         return self.stable > before
 
     def _trim(self) -> None:
         """Shrink the window to 3/4 of its limits, keeping unstable and uncommitted entries."""
         bound = self._ends.at(-1) - self._bytes_max * 3 // 4
-        count = max(self._ends.count_up_to(bound), self._ends.size - LOG_CACHE_ENTRIES_MAX * 3 // 4)
+        count = max(
+            self._ends.count_up_to(bound), self._ends.size - thresholds.cached_entries_max * 3 // 4
+        )
         self._drop(min(count, min(self.stable, self.commit) + 1 - self._window_first))

@@ -9,9 +9,8 @@ from collections.abc import Generator, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._native._entry import StepDecoder, unpackb
+from pyraft_fast._thresholds import thresholds
 
-STEP_BYTES: Final = 256 * 1024  # longer encoded values are decoded in steps
-STEP_ELEMENTS: Final = 4096
 NO_DEPTH: Final = -1
 
 
@@ -28,9 +27,9 @@ class Item(NamedTuple):
 
 
 def in_steps(packed: Any, raw_depth: int = NO_DEPTH) -> Generator[None, None, Any]:
-    """Decode a value, yielding after every STEP_ELEMENTS elements. Raises ProtocolError."""
+    """Decode a value, yielding regularly. Raises ProtocolError."""
     steps = StepDecoder(packed, raw_depth)
-    while steps.step(STEP_ELEMENTS):
+    while steps.step(thresholds.decode_step_elements):
         yield
     return steps.value
 
@@ -73,7 +72,7 @@ class PartJoiner:
                 continue
             if len(item) == 4 and not self.waits:
                 key, code, packed, deadline_ms = item
-                if len(packed) <= STEP_BYTES:
+                if len(packed) <= thresholds.decoded_bytes_max:
                     key = hashable(key) if type(key) is list else key
                     value = unpackb(packed, self._raw_depths.get(code, NO_DEPTH), True)
                     yield Item(key, code, value, deadline_ms)

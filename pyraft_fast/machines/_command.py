@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from itertools import chain, repeat
 from types import SimpleNamespace
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, with_words
@@ -14,6 +14,7 @@ from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
@@ -22,8 +23,6 @@ from pyraft_fast.machines._execution.runner import CommandRun, GapScreen, Versio
 from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
-
-WATCHED_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
 
 
 class MachineCommand:
@@ -255,7 +254,7 @@ def waiting(
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
     keys = set(transaction.looks)
-    if len(keys) > WATCHED_MAX:
+    if len(keys) > thresholds.awaited_items_max:
         keys = {view.key for view in transaction.parts}
     if lineage.active < lineage.newest.version:
         keys.add(lineage.version_key)

@@ -23,7 +23,7 @@ from urllib.request import urlopen
 import pytest
 from redis import RedisError
 
-from pyraft_fast._consensus.driver import TAIL_ENTRIES
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast._tools.data.archive import Archive
 from pyraft_fast._tools.data.archive_metrics import LAG, LOSS
 from pyraft_fast._tools.data.survey import FUTURE_INDEX
@@ -242,7 +242,7 @@ def test_a_node_keeps_entries_that_an_archive_is_about_to_fetch(node: Node) -> N
     redis = node.start().client(decode_responses=False)
     eventually(lambda: redis.set("key", "value"))
     index = redis.execute_command("RAFT.ENTRIES", 0)[1]
-    for number in range(TAIL_ENTRIES + 100):
+    for number in range(thresholds.tail_entries + 100):
         redis.set("key", number)
     redis.execute_command("RAFT.ENTRIES", FUTURE_INDEX)  # as a backup does
     redis.save()

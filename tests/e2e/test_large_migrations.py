@@ -9,13 +9,13 @@ from uuid import UUID, uuid4
 import pytest
 
 from pyraft_fast import Machine, Node, Table, converts, read, write
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import TryAgain
-from pyraft_fast.machines._versions.migration import ITEMS_MAX
 from tests.e2e.cluster import eventually, free_port
 
 pytestmark = pytest.mark.smoke
 
-COUNT = ITEMS_MAX + 500
+COUNT = thresholds.migrated_items_max + 500
 EXPIRING = [0, COUNT - 1]
 HOUR_SECONDS = 3600
 

@@ -19,7 +19,7 @@ from tests.support.sources import PACKAGE, PYTHON, imports, nodes_of
 BASE = {"errors", "future", "read_level", "_compiled", "_limits", "_native", "_version"}
 BASE |= {"_fork", "_loggers", "_moved", "_platform", "_progress", "_serialization"}
 BASE |= {"_asyncio_internals", "_forked_child", "_refusals", "_signatures", "_thread_pools"}
-BASE |= {"_development", "_redaction"}
+BASE |= {"_development", "_redaction", "_thresholds"}
 SERVER = {"_commands", "_config", "_ipc", "_rdb", "_security", "_storage", "protocol"}
 
 # Each layer, and the other layers that it may import besides BASE. A module belongs to the layer

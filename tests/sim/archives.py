@@ -14,8 +14,9 @@ from pyraft_fast._commands.envelope import ONCE, inner_command
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.digests.running_digest import OFF, Track
+from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.data import log
-from pyraft_fast._tools.data.archive import entries_name
+from pyraft_fast._tools.data.archive import entries_name, backup_name
 from pyraft_fast._tools.data.rewind import NEVER, find_moment
 from pyraft_fast._tools.data.timeline import open_history
 from pyraft_fast._tools.replay.player import Player
@@ -55,10 +56,14 @@ class Archive:
         simulation = self.simulation
         machine = max(simulation.members(), key=lambda one: one.service.shard.applier.index)
         last, committed = machine.service.shard.applier.index, simulation.checks.rules.committed
-        name = entries_name(f"{machine.raft.membership.cluster:016x}", 1, last)
+        cluster, first = f"{machine.raft.membership.cluster:016x}", simulation.checks.rules.first
+        name = entries_name(cluster, first, last)
         with tempfile.TemporaryDirectory() as folder:
+            if simulation.first_snapshot is not None:
+                path = os.path.join(folder, backup_name(cluster, first - 1, 0))
+                write_snapshot(path, simulation.first_snapshot, [])
             with open(os.path.join(folder, name), "wb") as file:
-                file.writelines(committed[index].record for index in range(1, last + 1))
+                file.writelines(committed[index].record for index in range(first, last + 1))
             self._list(folder, last)
             for index, state in filter(None, (self._earlier, (last, state_of(machine.host.store)))):
                 restored = self._restore(folder, index, machine)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyraft_fast._commands.state.scans import SMALL_CHARS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS
+from pyraft_fast._thresholds import thresholds
 from tests.sim.kinds import Client, Kind
 
 JOBS: Final = 300
@@ -73,7 +73,7 @@ class Backlogs(Kind):
     async def _search(self, client: Client, has_level_8: bool) -> None:
         count = self.random.randint(4, 9)
         keys = map(self.key, ("long fields", "scored names", "search results"))
-        answer = await client.ask("eval", SEARCH, 3, *keys, count, SMALL_CHARS)
+        answer = await client.ask("eval", SEARCH, 3, *keys, count, thresholds.whole_scan_chars_max)
         self.require("was ended" not in str(answer), "a search fits its budget", answer)
         if has_level_8 and isinstance(answer, list):
             self.require(answer == [count, count, count - 2, 1], "searches follow level 8", answer)

@@ -22,9 +22,9 @@ from typing import Any, Final, TypeVar
 
 from pyraft_fast import _limits
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._consensus.driver import TAIL_ENTRIES
 from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast._server.process.engine import CHILD_STOP_SHARE, STOP_SECONDS
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.future import Future
 from pyraft_fast.node import RaftNode
@@ -246,7 +246,7 @@ class Cluster:
         *,
         prepare: Callable[[RaftNode], object] = lambda node: None,
         seed: int | None = None,
-        tail_entries: int = TAIL_ENTRIES,
+        tail_entries: int = thresholds.tail_entries,
         **flags: Any,
     ) -> None:
         self.seed = int(os.environ.get(SEED, "1")) if seed is None else seed

@@ -23,7 +23,7 @@ FAULTS: Final = {
     "copied disks": 12,
     "reused address": 12,
 }
-SETTINGS: Final = ("priorities", "newest level", "one node")
+SETTINGS: Final = ("priorities", "newest level", "one node", "low thresholds", "old counters")
 FEATURES: Final = (*CLIENTS, *FAULTS, *SETTINGS)
 ONE_NODE_SHARE: Final = 0.1
 # Pairs that no run has.

@@ -18,11 +18,11 @@ from random import Random
 from unittest.mock import patch
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.sharding import agent, chunks, edits, links, mover
 from pyraft_fast._server.sharding.slots import ALL
 from pyraft_fast._server.sharding.state import FROZEN
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ReplyError
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge
 from tests.sim import checks, group_handlers, lines, machine, patches, programs, run
@@ -65,7 +65,7 @@ class Group(run.Simulation):
         self.shape.pace *= 6
         self.shape.speed, self.shape.loss = 0.0, min(self.shape.loss, 0.01)
         # Fast paths drop messages in a cut, which a short limit would take for progress.
-        self.shape.long_bytes = LONG_BYTES_MIN
+        self.shape.long_bytes = thresholds.long_queue_bytes_min
         self.shape.disk_delay = min(self.shape.disk_delay, (0.001, 0.01), key=max)
         self.shape.log_max = max(self.shape.log_max, 20)
 
@@ -368,8 +368,9 @@ def simulate(seed):
         for module, name, value in (
             (checks, "NOW", [OwnChecks()]), (lines, "ERRORS", ("",)), (links, "AsyncLine", pair),
             (machine, "Settings", make_settings), (chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2]),
-            (chunks, "WHOLE_ITEMS_MAX", (4, 4, 1000)[seed % 3]), (chunks, "SMALL_BYTES", 32),
-            (edits, "PIECE_ITEMS", 5), (edits, "PIECE_BYTES", (1000, 32)[seed % 4 // 2]),
+            (thresholds, "moved_elements_max", (4, 4, 1000)[seed % 3]), (chunks, "SMALL_BYTES", 32),
+            (thresholds, "move_piece_elements", 5),
+            (edits, "PIECE_BYTES", (1000, 32)[seed % 4 // 2]),
             (mover, "PAGE_KEYS", 4), (mover, "RETRY_SECONDS", 0.05),
             (agent, "IMPORT_SILENCE_SECONDS", 2.0), (programs, "HANDLERS", ({},)),
             (programs, "COMMON_HANDLERS", group_handlers.HANDLERS),

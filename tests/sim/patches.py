@@ -13,12 +13,12 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._commands.state import footprint
-from pyraft_fast._consensus import disk_space, driver, node
+from pyraft_fast._consensus import disk_space, node
 from pyraft_fast._consensus.log import recovery
-from pyraft_fast._consensus.transport import large_messages, sender, snapshots
+from pyraft_fast._consensus.transport import sender, snapshots
 from pyraft_fast._ipc import pipe
 from pyraft_fast._native import _wire
-from pyraft_fast._raft import log, replication
+from pyraft_fast._raft import replication
 from pyraft_fast._raft.work import RaftConfig
 from pyraft_fast._server.apply import applier
 from pyraft_fast._server.bounds import bounds
@@ -33,16 +33,20 @@ from pyraft_fast._server.stage import stage
 from pyraft_fast._server.writes import flow, propose
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ClusterDown
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, seats, znodes
 from tests.sim.loop import Process
 from tests.sim.shape import Shape
+from tests.support.thresholds import draw_thresholds
 
 if TYPE_CHECKING:
     from tests.sim.run import Simulation
 
 ACTIVE: list[Simulation] = []
+# The shape draws these itself, to suit its network and its clients.
+IN_SHAPE = ("cached_entries_max", "tail_entries", "long_queue_bytes_min")
 
 
 def current() -> Process:
@@ -94,6 +98,9 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
         yield footprint.Footprint, "used_bytes", _used_bytes
     if simulation.seed % 4 == 2 and shape.features:
         yield from slow_loads(0.002)
+    if "low thresholds" in shape.features:
+        for name, value in draw_thresholds(simulation.seed, keep=IN_SHAPE).items():
+            yield thresholds, name, value
     if "migrations" in shape.features:
         yield from seats.small_steps()
     if "zookeeper" in shape.features:
@@ -127,13 +134,13 @@ def slow_loads(step_seconds: float) -> Iterator[tuple[object, str, Any]]:
 
 
 def compiled_sizes(shape: Shape) -> Iterator[tuple[object, str, Any]]:
-    """Yield the sizes that a test can patch only in uncompiled modules."""
-    yield log, "LOG_CACHE_ENTRIES_MAX", shape.cache_entries
+    """Yield the sizes of consensus, some of which can be patched only in uncompiled modules."""
+    yield thresholds, "cached_entries_max", shape.cache_entries
     yield replication, "APPEND_ENTRIES_MAX", shape.append_entries
     yield replication, "PROBE_BYTES_MAX", shape.probe_bytes
-    yield large_messages, "LONG_BYTES_MIN", shape.long_bytes
+    yield thresholds, "long_queue_bytes_min", shape.long_bytes
     yield sender, "PEER_QUEUE_BYTES_MAX", shape.queue_bytes
-    yield driver, "TAIL_ENTRIES", shape.tail_entries
+    yield thresholds, "tail_entries", shape.tail_entries
     yield disk_space, "TAIL_BYTES_MAX", shape.tail_bytes_max
 
 

@@ -16,10 +16,12 @@ from typing import Any
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.dialer import CONNECT_SECONDS_MAX
-from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN
-from pyraft_fast._native._wire import HardState
+from pyraft_fast._native._entry import KIND_CONFIG
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.work import Role
+from pyraft_fast._storage import snapshot
+from pyraft_fast._thresholds import thresholds
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, features, patches
 from tests.sim.archives import Archive
@@ -48,7 +50,7 @@ from tests.sim.seats import Buyers
 from tests.sim.shape import Options, Shape, add_features, draw
 from tests.sim.watchers import Watchers
 from tests.sim.znodes import Sessions
-from tests.unit.raft.disk import founding_entry
+from tests.support.thresholds import draw_counter
 from tests.unit.raft.invariants import require
 
 CLUSTER = 0xC1
@@ -116,13 +118,14 @@ class Simulation:
         self.lines: deque[tuple[float, int, str, str, tuple[Any, ...]]] = deque(
             maxlen=None if options.trace else options.lines
         )
+        self.first_snapshot: snapshot.Meta | None = None
         self.faults: dict[str, int] = {}
         self.wakeups: dict[int, SimChild] = {}
         self.incarnations: dict[int, str] = {}
         self.network = Network(self.world)
         self.network.make_way = self._make_way
         is_tiny = not (IS_COMPILED or os.environ.get(SHIPPED_SIZES))
-        self.long_bytes = self.shape.long_bytes if is_tiny else LONG_BYTES_MIN
+        self.long_bytes = self.shape.long_bytes if is_tiny else thresholds.long_queue_bytes_min
         self.checks = Checks(self)
         self.network.moved = self.checks.steps.moving.leaves
         self.network.came = self.checks.steps.moving.arrives
@@ -187,7 +190,8 @@ class Simulation:
         rng = self.world.random
         for _ in range(self.shape.nodes):
             self.new_machine()
-        if self.shape.founding == "join":
+        is_old = "old counters" in self.shape.features
+        if self.shape.founding == "join" and not is_old:
             listing = [(machine.nid, machine.addr) for machine in self.machines.values()]
             for machine in self.machines.values():
                 machine.ensemble = listing
@@ -197,7 +201,15 @@ class Simulation:
         members = sorted(
             Member(m.nid, m.addr, incarnations[m.nid], VOTER) for m in self.machines.values()
         )
-        entry = founding_entry(Membership(CLUSTER, tuple(members)), EPOCH_MS)
+        membership = Membership(CLUSTER, tuple(members)).encode()
+
+        # An old cluster begins behind an empty snapshot, as a restored one does.
+        index, term = (draw_counter(rng), draw_counter(rng)) if is_old else (0, 0)
+        if is_old:
+            self.first_snapshot = snapshot.Meta(CLUSTER, index, term, EPOCH_MS, membership, {}, 0)
+            self.checks.rules.begin_after(index)
+        entry = Entry.make(KIND_CONFIG, index + 1, term + 1, EPOCH_MS, membership)
+        state = HardState(term + 1, "", index)
         for machine in self.machines.values():
             wal, _ = Wal.open(
                 machine.folder,
@@ -207,7 +219,11 @@ class Simulation:
                 incarnation=incarnations[machine.nid],
                 segment_bytes=self.shape.segment_bytes,
             )
-            wal.append(HardState(1, "", 0), [entry.record])
+            if is_old:
+                path = snapshot.snapshot_path(machine.folder, machine.nid, EPOCH_MS // 1000, index)
+                snapshot.write_snapshot(path, self.first_snapshot, [], machine.disk)
+                wal.reset(index, term, state)
+            wal.append(state, [entry.record])
             wal.close()
             machine.start()
 
@@ -290,7 +306,7 @@ class Simulation:
             self.world.steps,
             operations,
             self.checks.elections,
-            self.checks.rules.commit,
+            len(self.checks.rules.committed),
             len(self.machines),
             self.world.hash,
             faults,

@@ -11,6 +11,7 @@ from uuid import uuid4
 
 from pyraft_fast import converts
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._versions import driver, migration
 from tests.sim.kinds import Client, Kind
@@ -54,8 +55,8 @@ def small_steps() -> Iterator[tuple[object, str, Any]]:
     yield driver.MigrationDriver, "_submit", submit_late
     yield migration, "SMALL_BYTES_MAX", 0
     yield driver, "STEP_SECONDS", 0
-    yield driver, "SWITCH_ITEMS", 5
-    yield driver, "ITEMS_MAX", 2
+    yield thresholds, "switch_items_max", 5
+    yield driver, "ITEMS_MAX", 4
     yield driver.MigrationDriver, "_fork", rehearse_here
     yield SnapshotScheduler, "save_copy", lambda self, saved, _: self.want(saved, None)
 

@@ -17,11 +17,11 @@ from typing import Any, Final
 
 from pyraft_fast._commands.data.strings import find_string
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.scans import SMALL
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.types import Stream
 from pyraft_fast._commands.words import NOVALUES, Words, integer, option, read_scan
 from pyraft_fast._limits import SCRIPT_STEPS_MAX
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 
 Price = Callable[[Any, Words, Any], int]  # of the node, the command, and its reply or None
@@ -136,7 +136,7 @@ def page(context: Context, words: Words, reply: object) -> int:
     """A page of SCAN or its relatives, of which MATCH may have hidden most."""
     is_keyspace = words[0].lower() == "scan"
     size = len(context.store.data) if is_keyspace else size_of(context, words[1])
-    if reply is not None and size > SMALL:
+    if reply is not None and size > thresholds.whole_scan_elements_max:
         options = read_scan(words, 2, "TYPE") if is_keyspace else read_scan(words, 3, NOVALUES)
         size = min(size, options[1])
     return 200 + 12 * size

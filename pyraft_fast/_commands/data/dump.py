@@ -43,6 +43,7 @@ from pyraft_fast._rdb.values import (
     Value,
 )
 from pyraft_fast._rdb.writer import write_stream
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
@@ -53,7 +54,6 @@ CODES: Final = {
     STRING: codes.PLAIN, LIST: codes.LIST, HASH: codes.HASH, SET: codes.SET,
     SORTED_SET: codes.SORTED_SET, STREAM: codes.STREAM,
 }  # fmt: skip
-LONG_STREAM_ENTRIES: Final = 50_000  # longer streams are dumped in steps
 STEP_BYTES: Final = 1 << 20
 FREQUENCY_MAX: Final = 255
 
@@ -157,7 +157,7 @@ def _has_colliding_names(code: int, plain: Any) -> bool:
 def _is_long(store: Store, words: Words) -> bool:
     """Whether this DUMP should run in steps; see `_server.clients.long_reads`."""
     value = dict.get(store.data, words[1])
-    return type(value) is Stream and value.entries.size > LONG_STREAM_ENTRIES
+    return type(value) is Stream and value.entries.size > thresholds.dumped_stream_entries_max
 
 
 @COMMANDS.read(

@@ -29,6 +29,7 @@ from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.types import SortedSet
 from pyraft_fast._commands.words import Handler, Reply, Words, integer, number, option, syntax_error
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY, Digits
 
@@ -42,7 +43,6 @@ _TOO_MANY: Final = (
 )
 _SIZE_MAX: Final = 1e9  # meters; larger than the earth
 _OPTION_WORDS_MAX: Final = 4
-_NEAREST_SHARE: Final = 20  # to find more than one place in so many, a scan is quicker
 _STEP_MEMBERS: Final = 1024  # fetched from the sorted set at a time
 
 
@@ -256,7 +256,7 @@ def _members(
     total = sum(stop - start for start, stop in spans)
     if not request.is_any and total > left:
         raise CommandError(_TOO_MANY)  # refuse before doing any work
-    if request.wants_nearest and total > _NEAREST_SHARE * request.count:
+    if request.wants_nearest and total > thresholds.geo_nearest_share * request.count:
         yield from nearest(value, squares, area, request.count)
         return
     for start, stop in spans:

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 import heapq
 import math
-from typing import Final
 
 from pyraft_fast._commands.data.geohash import Area, decode, distance_within, least_distance
 from pyraft_fast._commands.types import SortedSet
-
-SQUARE_MEMBERS_MAX: Final = 24  # a square with more is divided
+from pyraft_fast._thresholds import thresholds
 
 
 def nearest(
@@ -33,7 +31,7 @@ def nearest(
         start = value.place_of_score(float(low), above=False)
         stop = value.place_of_score(float(high), above=False)
         quarter = (high - low) // 4
-        if stop - start > SQUARE_MEMBERS_MAX and quarter:
+        if stop - start > thresholds.geo_square_members_max and quarter:
             for first in range(low, high, quarter):
                 end = first + quarter
                 heapq.heappush(unopened, (least_distance(area, first, end), order, first, end))

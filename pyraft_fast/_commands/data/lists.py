@@ -19,7 +19,6 @@ from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.types import LongList, RedisList
-from pyraft_fast._commands.types.long_lists import LONG_MIN
 from pyraft_fast._commands.words import (
     Words,
     arity_error,
@@ -34,12 +33,12 @@ from pyraft_fast._commands.words import (
 from pyraft_fast._native._elements import places_of
 from pyraft_fast._native._keyspace import PackedList
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
 COMMANDS: Final = Commands("list")
 
-_MOVED_MAX: Final = 16  # moving up to this multiple of a list's length beats rebuilding it
 _pop = deque.pop
 
 
@@ -99,7 +98,7 @@ def do_lpush(context: Context, words: Words) -> int:
     else:
         value.extendleft(words[2:])
     size = len(value)
-    if size >= LONG_MIN and type(value) is RedisList:
+    if size >= thresholds.long_list_min and type(value) is RedisList:
         store.data.keep(key, LongList(value))
     return size
 
@@ -125,7 +124,7 @@ def do_rpush(context: Context, words: Words) -> int:
     else:
         value.extend(words[2:])
     size = len(value)
-    if size >= LONG_MIN and type(value) is RedisList:
+    if size >= thresholds.long_list_min and type(value) is RedisList:
         store.data.keep(key, LongList(value))
     return size
 
@@ -332,7 +331,10 @@ def do_lrem(context: Context, words: Words) -> int:
         return 0
     size = len(value)
     places = _places(store, value, element, abs(count) or size, size, count < 0)
-    if sum(min(place, size - place) for place in places) <= _MOVED_MAX * size:
+    if (
+        sum(min(place, size - place) for place in places)
+        <= thresholds.lrem_moves_per_element_max * size
+    ):
         for place in sorted(places, reverse=True):
             del value[place]
         if not value:

@@ -34,11 +34,11 @@ from pyraft_fast._commands.words import (
 from pyraft_fast._limits import BULK_BYTES_MAX
 from pyraft_fast._native._keyspace import StringView, enum_value, raw_string
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("string")
 
-_SHORT_BYTES: Final = 4096  # concatenating ASCII strings up to this length beats changing them
 _COMPARISONS: Final = frozenset({"IFEQ", "IFNE"})
 
 
@@ -571,7 +571,11 @@ def do_append(context: Context, words: Words) -> int:
         store.put(key, words[2])
         return len(raw(shown(words[2])))
     old, word = dict.get(store.data, key), words[2]
-    if type(old) is str and type(word) is str and len(old) + len(word) < _SHORT_BYTES:
+    if (
+        type(old) is str
+        and type(word) is str
+        and len(old) + len(word) < thresholds.patched_string_bytes_min
+    ):
         joined = old + word
         if joined.isascii():
             _check_size(len(joined))

@@ -34,6 +34,7 @@ from pyraft_fast._commands.words import (
 )
 from pyraft_fast._native._keyspace import PackedSortedSet
 from pyraft_fast._native._resp import float_digits
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
 
@@ -41,7 +42,6 @@ COMMANDS: Final = Commands("sorted-set")
 
 Ranked = SortedSet | PackedSortedSet
 
-_LOOKED_UP_MAX: Final = 100  # look up by rank up to 1 member in this many; beyond that, list all
 _ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
 
 
@@ -305,7 +305,7 @@ def do_zrandmember(context: Context, words: Words) -> Reply:
         place = int(context.random.random() * len(value))
         return value.members(place, place + 1)[0]
     places = pick_places(context, len(value), count)
-    if len(places) > len(value) // _LOOKED_UP_MAX:
+    if len(places) > len(value) // thresholds.random_rank_share:
         members = value.members(0, len(value))
         members = [members[place] for place in places]
     else:

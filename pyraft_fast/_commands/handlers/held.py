@@ -11,11 +11,10 @@ that goes on to change one of those fails, because its change would be lost.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast._native._keyspace import Keyspace
-
-RESTORED_ELEMENTS_MAX: Final = 10_000  # each call copies them; `node.data` has the same limit
+from pyraft_fast._thresholds import thresholds
 
 
 class HeldContainer:
@@ -34,7 +33,7 @@ class HeldContainer:
             return True
         if type(held) is list:
             held[:] = stored or ()
-            if 0 < len(held) <= RESTORED_ELEMENTS_MAX:
+            if 0 < len(held) <= thresholds.plain_list_max:
                 self._data.keep(self._key, held)
                 return True
         self._contents = held.copy()

@@ -7,26 +7,29 @@ directly. Changing a step changes what the log means, so it takes a new level.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast._commands.words import count_of
 from pyraft_fast._native._hll import encode_sparse
 from pyraft_fast._rdb.payload import is_empty, restore_libraries, restore_value
 from pyraft_fast._rdb.values import Value
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
-
-DUE_MAX: Final = 1000  # expired keys removed per log entry, which takes about a millisecond
 
 
 class Behaviour:
     """Has no state. `Store.agree` chooses one for all databases."""
 
-    due_max = DUE_MAX
     digests_bytes = digests_updates = records_outcomes = has_plain_lists = True
     guards_handlers = True  # their values are checked, and their requests return copies
     watches_writes = True  # any write of a key ends its watches, and nothing else does
     computes_writes = True  # one node runs a machine's write, and the log carries its changes
     tracks_activity = True  # a stream's consumer records when it last got an entry
+
+    @property
+    def due_max(self) -> int:
+        """How many expired keys one log entry removes."""
+        return thresholds.expired_keys_max
 
     def deadline(self, ms: int, is_date: bool) -> int:
         """The deadline for a time. Its sign names the clock, so times before 1970 become 0."""

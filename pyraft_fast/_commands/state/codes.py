@@ -33,12 +33,12 @@ from pyraft_fast._commands.types import (
     Stream,
     TreeNode,
 )
-from pyraft_fast._commands.types.long_lists import LONG_MIN
 from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup, Delivery
 from pyraft_fast._native._entry import Packed, unpacked
 from pyraft_fast._native._keyspace import enum_value
 from pyraft_fast._native._raw_text import RawText, decode_raw, make_raw
 from pyraft_fast._native._snapshot import learn_layouts
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, StorageError
 
 ABSENT: Final = 0  # a deadline without a key
@@ -61,7 +61,6 @@ RAW_DEPTHS: Final = {PLAIN: 0, LIST: 1, HASH: 1, EXPIRING_HASH: 1, STREAM: 2}
 
 _LEAVES: Final = frozenset({type(None), bool, int, float, str, RawText, bytes})
 _KEYS: Final = frozenset({int, str, bytes})  # the dict keys that the codec accepts
-STEP_VALUES: Final = 4096  # list items thawed per step; must be even
 _NESTING_MAX: Final = 100
 _PLAIN_NESTING_MAX: Final = 20  # below limits.NESTING_MAX, since files add levels of their own
 # Tags inside TAGGED values
@@ -141,7 +140,7 @@ def thaw(code: int, value: Any) -> Any:
         return value
     try:
         if code == LIST:
-            return RedisList(value) if len(value) < LONG_MIN else LongList(value)
+            return RedisList(value) if len(value) < thresholds.long_list_min else LongList(value)
         if code == SET:
             return RedisSet(value)
         if code == SORTED_SET:
@@ -189,16 +188,18 @@ def thaw_in_steps(code: int, value: Any) -> Generator[None, None, Any]:
 
 def _thaw_set(members: list[Hashable]) -> Generator[None, None, RedisSet]:
     thawed = RedisSet()
-    for at in range(0, len(members), STEP_VALUES):
-        thawed.update(members[at : at + STEP_VALUES])
+    step = thresholds.thaw_step_elements
+    for at in range(0, len(members), step):
+        thawed.update(members[at : at + step])
         yield
     return thawed
 
 
 def _thaw_sorted_set(flat: list[Any]) -> Generator[None, None, SortedSet]:
     thawed = SortedSet()
-    for at in range(0, len(flat), STEP_VALUES):
-        part = flat[at : at + STEP_VALUES]
+    step = 2 * thresholds.thaw_step_elements
+    for at in range(0, len(flat), step):
+        part = flat[at : at + step]
         for member, score in zip(part[::2], part[1::2], strict=True):
             thawed.add(member, float(score))
         yield
@@ -207,8 +208,9 @@ def _thaw_sorted_set(flat: list[Any]) -> Generator[None, None, SortedSet]:
 
 def _thaw_expiring_hash(flat: list[Any]) -> Generator[None, None, ExpiringHash]:
     thawed = ExpiringHash()
-    for at in range(0, len(flat), 3 * STEP_VALUES):
-        thawed.add_flat(flat[at : at + 3 * STEP_VALUES])
+    step = 3 * thresholds.thaw_step_elements
+    for at in range(0, len(flat), step):
+        thawed.add_flat(flat[at : at + step])
         yield
     return thawed
 

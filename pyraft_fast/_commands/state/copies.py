@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream
 from pyraft_fast._native import _keyspace
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._plain import Encoded
@@ -19,7 +20,6 @@ from pyraft_fast.protocol._plain import Encoded
 FIXED: Final = frozenset(
     {type(None), bool, int, float, str, bytes, Encoded, PackedAnswer, RawReply}
 )
-SMALL_MAX: Final = 256  # elements
 
 
 class Unshared:
@@ -69,7 +69,11 @@ def copy_other(value: Any) -> Any:
 
 def copy_small(value: Any) -> Any:
     """Like `copy_other`, but a large collection is returned as it is."""
-    return copy_other(value) if isinstance(value, Sized) and len(value) <= SMALL_MAX else value
+    return (
+        copy_other(value)
+        if isinstance(value, Sized) and len(value) <= thresholds.read_copy_values_max
+        else value
+    )
 
 
 _VIEWS: Final[dict[type, Callable[[Any], Any]]] = {  # views would show later changes

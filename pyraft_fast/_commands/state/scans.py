@@ -24,11 +24,8 @@ from pyraft_fast._commands.state.interfaces import Database
 from pyraft_fast._commands.types import RedisSet, SortedSet
 from pyraft_fast._native._elements import EARLY_END, HashOrder
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._thresholds import thresholds
 
-# A collection within both of these limits is returned in one page.
-SMALL: Final = 512
-SMALL_CHARS: Final = 64 * 1024
-READ_KEYS: Final = 1 << 14  # indexed per step, which takes a few milliseconds
 KEPT_SECONDS: Final = 3600  # how long an unused index is kept; it takes about 10 bytes per element
 DEFAULT_COUNT: Final = 10
 DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan needs more than this
@@ -64,7 +61,7 @@ def _is_long(source: dict[Any, Any]) -> bool:
             chars += len(element)
         if isinstance(value, (str, RawText, bytes)):
             chars += len(value)
-    return chars > SMALL_CHARS
+    return chars > thresholds.whole_scan_chars_max
 
 
 def whole_order(names: dict[Any, Any]) -> HashOrder:
@@ -129,7 +126,7 @@ class Scans:
         source = elements_of(value)
         if source is None:
             return 0, list(value)
-        if len(source) > SMALL:
+        if len(source) > thresholds.whole_scan_elements_max:
             return self._step(key, source, cursor, count)
         if _is_long(source) and self._store.allows(rules.PAGED_LONG_ELEMENTS):
             return repeatable_page(whole_order(source), source, cursor, count)
@@ -147,14 +144,14 @@ class Scans:
         for name in reversed(self._kept):
             order, source = self._kept[name].order, self._source(name)
             if source is not None and not order.complete:
-                order.read(source, READ_KEYS)
+                order.read(source, thresholds.scan_step_keys)
                 return True
         return False
 
     def _source(self, name: Hashable) -> dict[Any, Any] | None:
         data = self._store.data
         source = data if name is _KEYSPACE else elements_of(dict.get(data, name))
-        return source if source and len(source) > SMALL else None
+        return source if source and len(source) > thresholds.whole_scan_elements_max else None
 
     def _order(self, name: Hashable) -> HashOrder:
         kept = self._kept.pop(name, None) or _CachedIndex()
@@ -177,7 +174,7 @@ class Scans:
         go_on = self._store.behaviour.scan_step(self._store, self._go_on)
         page: tuple[int, Sequence[Any]] | None = None
         while page is None:
-            is_read = order.read(source, READ_KEYS)
+            is_read = order.read(source, thresholds.scan_step_keys)
             if not is_read:
                 self._store.background_jobs.add(self._read_on)
             page = go_on(order, source, is_read, cursor, count)

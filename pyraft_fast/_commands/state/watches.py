@@ -29,13 +29,13 @@ from pyraft_fast._commands.types import (
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import WATCHES_BYTES_MAX
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import StorageError
 
 # The names of entries at `SYSTEM_TARGET`.
 WATCH, UNWATCH, EXEC = "watch", "unwatch", "exec"
 
 KEY_BYTES: Final = 64  # the overhead charged for each key and for each watch
-COMPARED_MAX: Final = 128  # containers with more elements are not compared
 _COMPARED: Final = frozenset({dict, list, RedisList, LongList, RedisSet, SortedSet})
 _EXACT: Final = frozenset({str, RawText, bytes, int})  # equal values of these are indistinguishable
 
@@ -66,10 +66,10 @@ def held_by(value: Any) -> Any:
     kind = type(value)
     if kind is Stream:
         return value.items
-    if kind is ExpiringHash and len(value) <= COMPARED_MAX:
+    if kind is ExpiringHash and len(value) <= thresholds.watched_elements_max:
         fields = held_by(dict(value))
         return None if fields is None else [fields, *map(dict, value.timetables)]
-    if kind not in _COMPARED or len(value) > COMPARED_MAX:
+    if kind not in _COMPARED or len(value) > thresholds.watched_elements_max:
         return None
     if kind is SortedSet:
         return dict(value.scores)

@@ -14,12 +14,11 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import chain, islice
-from typing import Any, Final, SupportsIndex
+from typing import Any, SupportsIndex
 
 from pyraft_fast._commands.types.lists import RedisList
 from pyraft_fast._commands.types.sets import in_order
 from pyraft_fast._native._elements import (
-    LONG_END_MAX,
     Middle,
     between,
     long_appendleft,
@@ -32,10 +31,8 @@ from pyraft_fast._native._elements import (
 from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked
 from pyraft_fast._native._keyspace import packed_list
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
-
-LONG_MIN: Final = 65_536  # a growing list becomes a LongList at this length
-BLOCK: Final = 128  # elements per block, until something changes in the middle
 
 _size = deque.__len__  # these deque methods see only the tail
 _clear = deque.clear
@@ -64,7 +61,7 @@ class LongList(RedisList):
 
     def __init__(self, items: Iterable[object] = ()) -> None:
         super().__init__()
-        self.middle = Middle()
+        self.middle = Middle(thresholds.list_block_elements)
         self.extend(items)
 
     # The ends. `append` is inherited from deque, and `pack_last` follows once the tail is long.
@@ -84,9 +81,10 @@ class LongList(RedisList):
         """Pack most of the tail into blocks."""
         items = list(_iter(self))
         _clear(self)
-        end = max(0, len(items) - BLOCK) // BLOCK * BLOCK
-        for start in range(0, end, BLOCK):
-            self._add_block(items[start : start + BLOCK])
+        size = self.middle.block_size
+        end = max(0, len(items) - size) // size * size
+        for start in range(0, end, size):
+            self._add_block(items[start : start + size])
         _extend(self, items[end:])
 
     def _add_block(self, items: list[object]) -> None:
@@ -97,18 +95,18 @@ class LongList(RedisList):
     def extend(self, iterable: Iterable[object]) -> None:
         """Append the elements of `iterable`."""
         _extend(self, in_order(iterable))
-        if _size(self) >= LONG_END_MAX:
+        if _size(self) >= 2 * self.middle.block_size:
             self.pack_last()
 
     def pack_first(self) -> None:
         """Pack the last elements of `front` into a block."""
         middle = self.middle
         front = middle.front
-        items = list(islice(front, len(front) - BLOCK, None))
+        items = list(islice(front, len(front) - middle.block_size, None))
         for _ in items:
             front.pop()
         middle.blocks.appendleft(packed_list(items))
-        middle.sizes.appendleft(BLOCK)
+        middle.sizes.appendleft(middle.block_size)
 
     def extendleft(self, iterable: Iterable[object]) -> None:
         """Prepend the elements of `iterable` one by one, as a deque does."""
@@ -271,7 +269,7 @@ class LongList(RedisList):
         behind = self.middle.inner - at
         at -= len(self.middle.front)
         if self.middle.is_even:
-            return divmod(at, BLOCK)
+            return divmod(at, self.middle.block_size)
         if behind < at:
             for passed, size in enumerate(reversed(self.middle.sizes), 1):
                 if behind <= size:
@@ -371,7 +369,8 @@ class LongList(RedisList):
         """Replace a block with one of a different size, splitting it if it is too large."""
         self.middle.is_even = False
         del self.middle.blocks[number], self.middle.sizes[number]
-        halves = [items[:BLOCK], items[BLOCK:]] if len(items) > 2 * BLOCK else [items]
+        size = self.middle.block_size
+        halves = [items[:size], items[size:]] if len(items) > 2 * size else [items]
         for part in reversed(halves):
             if part:
                 self.middle.blocks.insert(number, packed_list(part))

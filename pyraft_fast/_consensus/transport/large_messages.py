@@ -8,15 +8,11 @@ reset the timeouts. They never extend a lease or a promise, which needs a comple
 
 from __future__ import annotations
 
-from typing import Final
-
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._consensus.transport.receiver import Caller
-from pyraft_fast._limits import KIB
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.replication import on_partial_message
-
-LONG_BYTES_MIN: Final = 64 * KIB  # shorter queues drain well within any timeout
+from pyraft_fast._thresholds import thresholds
 
 
 class Transfers:
@@ -40,7 +36,7 @@ class Transfers:
                 continue
             moved = self._links.moved_bytes(nid)
             was_queued, had_moved = self._seen.pop(nid, (0, 0))
-            if was_queued >= LONG_BYTES_MIN and moved > had_moved:
+            if was_queued >= thresholds.long_queue_bytes_min and moved > had_moved:
                 on_partial_message(self._raft, nid, peer.incarnation)
             if queued:
                 self._seen[nid] = (queued, moved)

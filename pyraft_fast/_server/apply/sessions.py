@@ -11,6 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from pyraft_fast._thresholds import thresholds
+
 FRESH: Final = 0  # takes effect
 DUPLICATE: Final = 1  # was applied before
 GAP: Final = 2  # an earlier batch of its session is missing
@@ -46,8 +48,8 @@ class Sessions:
                 return FRESH
             return DUPLICATE if batch <= last else GAP
         if known is None or start > known.start:
-            if batch == 1:
-                self._known[origin] = _Session(start, 1)
+            if batch == thresholds.first_batch_number:
+                self._known[origin] = _Session(start, batch)
                 return FRESH
             return GAP
         return STALE
@@ -71,7 +73,7 @@ class Sessions:
         known = self._known.get(origin)
         if (known is not None and start < known.start) or origin in self._removed:
             return 0
-        return batch - self.last(origin, start)
+        return batch - (self.last(origin, start) or thresholds.first_batch_number - 1)
 
     def reject_removed(self, removed: Iterable[int]) -> None:
         """Reject all further entries from removed incarnations."""

@@ -32,11 +32,11 @@ from pyraft_fast._server.sharding.edits import (
 )
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import ENTRY
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 
 CHUNK_ITEMS = 1000  # which take a few milliseconds to pack or to apply
 CHUNK_BYTES: Final = 256 * KIB
-WHOLE_ITEMS_MAX = 10_000  # a longer collection goes in pieces
 SMALL_BYTES = 1 * KIB  # a key up to this size is simply copied again when it changes
 BUSY_KEYS_MAX: Final = 2000  # that are followed though not large; each may need a deadline later
 
@@ -101,7 +101,7 @@ def _is_long(value: Any) -> bool:
     else:
         first = [next(iter(value.scores if type(value) is SortedSet else value))]
     item_bytes = sum(len(part) for part in first if isinstance(part, (str, RawText, bytes)))
-    return len(value) > WHOLE_ITEMS_MAX or len(value) * item_bytes > CHUNK_BYTES
+    return len(value) > thresholds.moved_elements_max or len(value) * item_bytes > CHUNK_BYTES
 
 
 def _checked(key: Hashable, packed: bytes) -> bytes:

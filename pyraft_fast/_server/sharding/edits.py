@@ -45,7 +45,6 @@ from pyraft_fast._commands.types import (
     SortedSet,
     Stream,
 )
-from pyraft_fast._commands.types.long_lists import LONG_MIN
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import KIB
 from pyraft_fast._native._entry import packb, unpackb
@@ -53,12 +52,12 @@ from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.sharding.keys import keys_of
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import ENTRY, KEY, STORE
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, RaftException
 
 COLLECTIONS: Final = frozenset(
     {dict, ExpiringHash, LongList, RedisList, RedisSet, SortedSet, Stream}
 )
-PIECE_ITEMS = 2000  # which take a few milliseconds to add to a collection
 PIECE_BYTES = 256 * KIB
 PIECE_WEIGHT: Final = 8  # a byte of a piece takes longer to apply than others
 
@@ -220,11 +219,11 @@ def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
         return _packed(head, iter(value.share_blocks()), _stream_of, first)
     if kind is SortedSet:
         ranks = value.entries.copy()
-        starts = range(0, len(ranks), PIECE_ITEMS)
+        starts = range(0, len(ranks), thresholds.move_piece_elements)
         pairs = (
             pair
             for at in starts
-            for pair in ranks.pairs(at, min(at + PIECE_ITEMS, len(ranks)), False)
+            for pair in ranks.pairs(at, min(at + thresholds.move_piece_elements, len(ranks)), False)
         )
         return _packed(head, pairs, SortedSet)
     if kind is dict:
@@ -260,7 +259,9 @@ def _packed(
     count = 1
     while some := list(islice(items, count)):
         edit = packb([*head, *freeze(make(some))])
-        count = max(1, min(8 * count, PIECE_ITEMS, count * PIECE_BYTES // len(edit)))
+        count = max(
+            1, min(8 * count, thresholds.move_piece_elements, count * PIECE_BYTES // len(edit))
+        )
         yield edit
 
 
@@ -323,7 +324,7 @@ def _add(key: Hashable, ahead_ms: int, code: int, plain: object, store: Store) -
             value.add(member, score)
     elif isinstance(value, RedisList):
         value.extend(piece)
-        if type(value) is RedisList and len(value) >= LONG_MIN:
+        if type(value) is RedisList and len(value) >= thresholds.long_list_min:
             store.data.keep(key, LongList(value))
     else:
         value.update(piece)

@@ -58,6 +58,7 @@ from pyraft_fast._server.writes.batches import (
     sent_batch,
 )
 from pyraft_fast._server.writes.flow import FlowControl
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
@@ -116,7 +117,7 @@ class Proposer:
         # The session. Its number is `start`, which is 0 while consensus is not there.
         self.start = 0
         self._sink: Any = None  # a ProposalSink, or None without consensus
-        self._next_number = 1
+        self._next_number = thresholds.first_batch_number
         self._resent_after = -1  # the last applied number when all was sent again for a gap
         self.serving = False  # whether a leader is known, so that sending makes sense
         self.why_held: Callable[[], str] = str  # gives any other reason for not sending
@@ -648,7 +649,7 @@ class Proposer:
         self.start = start
         self._sink = sink
         self._shortcut = shortcut
-        self._next_number = 1
+        self._next_number = thresholds.first_batch_number
         self.flow.stop_timing()
         self._resent_after = -1
         self._growing = None

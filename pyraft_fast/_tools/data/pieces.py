@@ -19,10 +19,10 @@ from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value
 from pyraft_fast._rdb.streams import count_entries, entries_of
 from pyraft_fast._rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
+from pyraft_fast._thresholds import thresholds
 
 ADDING: Final = {LIST: "RPUSH", SET: "SADD", HASH: "HSET", SORTED_SET: "ZADD"}
 COUNTING: Final = {LIST: "LLEN", SET: "SCARD", HASH: "HLEN", SORTED_SET: "ZCARD", STREAM: "XLEN"}
-PIECE_WORDS: Final = 5000
 PIECE_BYTES: Final = MIB
 STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires after this
 PENDING_AT: Final = 5  # in a stream's group; active times may follow, which RESTORE does not take
@@ -104,7 +104,9 @@ def _grouped(
     for row in rows:
         row_words = words_of(row)
         size = sum(map(length_hint, row_words))
-        if piece and (words + len(row_words) > PIECE_WORDS or nbytes + size > PIECE_BYTES):
+        if piece and (
+            words + len(row_words) > thresholds.import_piece_words or nbytes + size > PIECE_BYTES
+        ):
             yield piece
             piece, words, nbytes = [], 0, 0
         piece.append(row)
@@ -118,7 +120,7 @@ def _stream_pieces(key: str, plain: list[Any]) -> Iterator[list[Command]]:
     """Restore an empty stream with its groups, add the entries, then set the counters."""
     state, groups, *blocks = plain
     claims: list[Command] = []
-    if _pending_words(groups) > PIECE_WORDS:
+    if _pending_words(groups) > thresholds.import_piece_words:
         ids = {entry[0] for block in blocks for entry in entries_of(block)}
         groups = [_move_to_claims(key, group, ids, claims) for group in groups]
     yield [["RESTORE", key, 0, dump_value((STREAM, [[0] * len(state), groups]))]]

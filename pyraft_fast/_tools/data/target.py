@@ -23,6 +23,7 @@ from pyraft_fast._rdb.payload import (
 from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
 from pyraft_fast._refusals import is_missing_key, is_missing_library, is_stale_stream_id
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast._tools.data.pieces import (
     STAGING_MS,
     counting_command,
@@ -37,7 +38,6 @@ from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
 
 BATCH_BYTES: Final = MIB
 BATCH_COMMANDS: Final = 1000
-BATCH_WORDS: Final = 20_000  # a node restores this many in 10 to 20 ms
 SMALL_BYTES: Final = KIB  # payloads up to this size are forwarded without being decoded
 WHOLE_BYTES_MAX: Final = 4 * MIB  # larger collections are sent in pieces
 PAYLOAD_BYTES_MAX: Final = COMMAND_BYTES_MAX - 64 * KIB  # leaves room for the other arguments
@@ -107,7 +107,7 @@ class ImportTarget:
         """Queue a key. `end_ms` is its deadline in epoch milliseconds, or 0 for none."""
         words = words_in(value)
         is_indivisible = not counting_command(value)
-        if is_indivisible or words <= BATCH_WORDS:
+        if is_indivisible or words <= thresholds.imported_words_max:
             payload = dump_record(value[1]) if value[0] == RECORD else dump_value(value)
             if is_indivisible or len(payload) <= WHOLE_BYTES_MAX:
                 self._restore(database, key, end_ms, payload, words)
@@ -146,7 +146,11 @@ class ImportTarget:
     def send(self, database: int, command: list[Any]) -> None:
         """Queue an idempotent command whose first argument is a key."""
         is_full = len(self._waiting) >= BATCH_COMMANDS or self._waiting_bytes >= BATCH_BYTES
-        if is_full or self._waiting_words >= BATCH_WORDS or database != self._database:
+        if (
+            is_full
+            or self._waiting_words >= thresholds.imported_words_max
+            or database != self._database
+        ):
             self.flush()
         self._database = database
         self._waiting.append(command)

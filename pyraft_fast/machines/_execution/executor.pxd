@@ -9,7 +9,6 @@ from pyraft_fast.machines._state.in_flight cimport InFlight
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.transaction cimport StoreView, MachineTransaction
 
-cdef Py_ssize_t CLEARED_ITEMS_MIN, LENGTH_MIN
 cdef object Wait, copied
 
 cdef list _short_delta(Overlay overlay, StoreChange change)

@@ -34,9 +34,10 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._resp import encode
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._execution.interfaces import SwitchSteps
-from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, make_patch
+from pyraft_fast.machines._execution.patches import apply_patch, make_patch
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._execution.runner import CommandRun
 from pyraft_fast.machines._state.in_flight import CallChanges, InFlight
@@ -47,8 +48,6 @@ from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.protocol.replies import as_data
 
-# From this many removals on, it pays to check whether a call has cleared its table.
-CLEARED_ITEMS_MIN: Final = 32
 # A packed answer has only values that RESP can carry, so only its size could stand in the way.
 SENDABLE_BYTES: Final = 1 << 20
 
@@ -287,7 +286,7 @@ def _check_sendable(name: str, answer: object) -> None:
 
 def _short_delta(overlay: Overlay, change: StoreChange) -> Delta:
     """One store's changes as they go into the log. `overlay` shows the store before them."""
-    if len(change.removed) >= CLEARED_ITEMS_MIN and _removes_all(overlay, change):
+    if len(change.removed) >= thresholds.cleared_items_min and _removes_all(overlay, change):
         kept = {name: stored for name, stored in change.items.items() if stored is not None}
         return make_delta(change, kept, None)
     return make_delta(change, _with_patches(overlay, change.items), _moved_names(overlay, change))
@@ -304,7 +303,9 @@ def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Store
     """The items, with a patch in place of each long value that replaces another."""
     patched = items
     for name, stored in items.items():
-        if (type(stored) is bytes or type(stored) is str) and len(stored) >= LENGTH_MIN:
+        if (type(stored) is bytes or type(stored) is str) and len(
+            stored
+        ) >= thresholds.patched_item_bytes_min:
             old = overlay.find(name)
             if type(old) is type(stored):
                 if patched is items:

@@ -11,7 +11,6 @@ from typing import Final, TypeAlias
 from pyraft_fast._commands.state.results import Stored
 from pyraft_fast._native._msgpack import shared_length
 
-LENGTH_MIN: Final = 512  # shorter values are logged whole
 ANCHOR_LENGTH: Final = 32  # this much of the new value is looked up in the old one
 PIECES_MAX: Final = 256
 

@@ -6,7 +6,8 @@ from collections import deque
 from typing import TypeAlias
 
 from pyraft_fast._commands.state.results import StoreChange
-from pyraft_fast.machines._state.overlay import MANY_ITEMS_MIN, Overlay
+from pyraft_fast._thresholds import thresholds
+from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction
 
 # The changes of one call, for each store that it has changed.
@@ -63,7 +64,7 @@ class InFlight:
         while len(calls) > count:
             for change in calls.popleft():
                 overlay = self._overlays[change.title]
-                if len(change.items) > MANY_ITEMS_MIN + len(overlay.changed_by) // 2:
+                if len(change.items) > thresholds.bulk_items_min + len(overlay.changed_by) // 2:
                     return False  # adding the rest again is quicker
                 overlay.retire(change.items, change.deadlines)
         return True

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterator
 from itertools import chain, islice, tee
-from typing import Any, Final
+from typing import Any
 
-EAGER_NAMES: Final = 32  # new names that a loop copies when it begins; the rest only if it goes on
+from pyraft_fast._thresholds import thresholds
 
 
 class KeyOrder:
@@ -72,7 +72,9 @@ class KeyOrder:
         return (name for name in names if name not in gone or gone[name] > serial)
 
     def _new_names(self, backwards: bool) -> Iterator[str]:
-        first = [*islice(reversed(self._new) if backwards else self._new, EAGER_NAMES)]
+        first = [
+            *islice(reversed(self._new) if backwards else self._new, thresholds.eager_names_max)
+        ]
         if len(first) == len(self._new):
             return iter(first)
         return chain(first, self._other_new_names(backwards, self._serial, len(self._lost)))
@@ -81,4 +83,4 @@ class KeyOrder:
         """The rest of the new names, as they were at an earlier moment."""
         known = [(added, name) for name, added in self._new.items()] + self._lost[lost_count:]
         names = [name for added, name in sorted(known, reverse=backwards) if added <= serial]
-        yield from names[EAGER_NAMES:]
+        yield from names[thresholds.eager_names_max :]

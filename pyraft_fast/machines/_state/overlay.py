@@ -7,12 +7,12 @@ from itertools import chain, filterfalse
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._thresholds import thresholds
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
 
 UNSEEN_SPARE: Final = 64  # names that a follower may lag behind, beyond twice those in flight
-MANY_ITEMS_MIN: Final = 1024
 NEAR_MS: Final = 1000  # while a deadline is this close, each batch looks at all items in flight
 
 
@@ -67,7 +67,7 @@ class Overlay:
     def add(self, changes: dict[str, Any], deadlines: dict[str, Any], removed: Any) -> None:
         """Add a call's changes. An item loses its deadline unless `deadlines` has one."""
         others = changes
-        if len(removed) >= MANY_ITEMS_MIN and not (self.deadlines or self.ends):
+        if len(removed) >= thresholds.bulk_items_min and not (self.deadlines or self.ends):
             others = self._add_removals(changes, removed)
         for name, stored in others.items():
             if self.find(name) is None or name in removed:

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._loggers import get_logger
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import NeedsServingThread, TryAgain
 from pyraft_fast.machines._state.overlay import Overlay
 
@@ -20,9 +21,7 @@ logger = get_logger(__name__)
 END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
 SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 READ_NAMES: Final = 1 << 14  # hashed at a time
-STEP_ITEMS: Final = 4096  # a few milliseconds
 CACHED_ITEMS: Final = 64  # that can be prefetched together
-READ_ITEMS_MAX: Final = 10_000  # in a table whose views a read builds rather than give up
 
 
 class View:
@@ -41,8 +40,8 @@ class View:
 
     def _build(self, names: list[str]) -> Iterator[None]:
         """Add these items to an empty view, and yield between steps."""
-        for start in range(0, len(names), STEP_ITEMS):
-            step = names[start : start + STEP_ITEMS]
+        for start in range(0, len(names), thresholds.index_step_items):
+            step = names[start : start + thresholds.index_step_items]
             for at in range(0, len(step), CACHED_ITEMS):
                 self._refresh(step[at : at + CACHED_ITEMS])
             yield
@@ -82,7 +81,12 @@ class View:
         yield from self._build([*dict.keys(self.table.data)])
         self._missed = None
         while missed:
-            self._refresh([missed.pop() for _ in range(min(len(missed), STEP_ITEMS // 4))])
+            self._refresh(
+                [
+                    missed.pop()
+                    for _ in range(min(len(missed), thresholds.index_step_items // 4 + 1))
+                ]
+            )
             yield
 
     def _end_steps(self) -> None:
@@ -118,7 +122,7 @@ class View:
             if table.transaction.in_direct_read():  # where a signal handler could interrupt a step
                 raise NeedsServingThread
             self.start()
-            is_large = len(table.data) > READ_ITEMS_MAX
+            is_large = len(table.data) > thresholds.read_indexed_items_max
             if is_large and not table.transaction.is_write and table.store.background_jobs.wake:
                 error = TryAgain(f"this node is still indexing {table.title}")
                 raise table.transaction.deferred(error)

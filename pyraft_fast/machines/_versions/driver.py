@@ -32,6 +32,7 @@ from urllib.parse import quote
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
 from pyraft_fast._development import is_program_outdated, remember
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.catalog import CatalogEntry
@@ -39,7 +40,7 @@ from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.conversion import Converter
 from pyraft_fast.machines._versions.forked import ForkedJob
 from pyraft_fast.machines._versions.lineage import Job, Lineage
-from pyraft_fast.machines._versions.migration import CHUNK_BYTES, ITEMS_MAX, Migration, size_of
+from pyraft_fast.machines._versions.migration import CHUNK_BYTES, Migration, size_of
 from pyraft_fast.machines._versions.problems import Problem, failure_text
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import step_words
@@ -49,8 +50,7 @@ POLL_SECONDS: Final = 0.005
 STEP_SECONDS: Final = 0.005
 LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
-# This many items are left for the switch to convert.
-SWITCH_ITEMS: Final = 100
+ITEMS_MAX: Final = 4000  # converted items that one entry moves into place
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
 REHEARSED, CONVERTED, PREPARED = 1, 2, 3  # how far a migration has come
 
@@ -155,7 +155,7 @@ class MigrationDriver:
         if entry.spare:
             return self._submit(MIGRATE, "discard")
         if entry.converting and entry.is_computed:
-            return self._submit(MIGRATE, "move", min(entry.converting), 2 * ITEMS_MAX)
+            return self._submit(MIGRATE, "move", min(entry.converting), ITEMS_MAX)
         if release is not None and lineage.awaited():
             return None
         if release is not None and not lineage.is_recorded(release) and self.is_shared(release):
@@ -290,7 +290,9 @@ class MigrationDriver:
         converters: dict[str, Converter] = migration.conversions
         budget = PASSES_MAX * sum(converter.left for converter in converters.values())
         while (
-            budget > 0 and sum(converter.left for converter in converters.values()) > SWITCH_ITEMS
+            budget > 0
+            and sum(converter.left for converter in converters.values())
+            > thresholds.switch_items_max
         ):
             name = max(converters, key=lambda name: converters[name].left)
             converter = converters[name]

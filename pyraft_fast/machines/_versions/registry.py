@@ -17,6 +17,7 @@ from pyraft_fast._commands.upgrades import (
     MigrationHost,
     NodeOffers,
 )
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
@@ -25,7 +26,7 @@ from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.default_writer import DefaultWriter
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.lineage import Lineage, OldLogs
-from pyraft_fast.machines._versions.migration import ITEMS_MAX, Migration
+from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.outlines import Outlines
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.renames import open_questions
@@ -269,7 +270,9 @@ class Registry(MachineVersions):
         lineage = self.lineages[words[1]]
         if lineage.migration is None or lineage.entry.serial != words[2]:
             raise TryAgain("another step came first")
-        values: dict[str, Any] = lineage.migration.compute(0 if words[-1] else 2 * ITEMS_MAX)
+        values: dict[str, Any] = lineage.migration.compute(
+            0 if words[-1] else 2 * thresholds.migrated_items_max
+        )
         return values
 
     def finish_switch(self, words: list[Any], values: Any, store_changes: Any) -> None:

@@ -15,13 +15,14 @@ from pyraft_fast._commands.state.agreement import MACHINES, read_value
 from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END, SPARE
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
 from pyraft_fast.machines._versions.completion import is_unchanged
 from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.migration import ITEMS_MAX, swap
+from pyraft_fast.machines._versions.migration import swap
 
 
 def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[Any]:
@@ -196,7 +197,7 @@ class MigrationSteps:
         """Delete some items of a spare store."""
 
         def delete(store: Store) -> bool:
-            for _ in range(min(len(store.data), 4 * ITEMS_MAX)):
+            for _ in range(min(len(store.data), 4 * thresholds.migrated_items_max)):
                 store.clear_ttl(store.data.popitem()[0])
             if not store.data:
                 store.flush()

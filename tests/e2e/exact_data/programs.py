@@ -61,10 +61,6 @@ def step{number}(node, a: raft.Key, b: raft.Key, queue: raft.Key, n: int):
 
 HANDLERS.append(step{number})
 """
-TAIL = """
-if __name__ == "__main__":
-    raise SystemExit(raft.make_default_node(handlers=HANDLERS).run())
-"""
 PUSH = "node.data.setdefault(queue, []).append(RECORD); "
 STATEMENTS = (
     "node.data[new] = VALUE",
@@ -101,7 +97,7 @@ def draw_program(rng):
         body = "\n    ".join(lines).replace("VALUE", ascii(draw_value(rng, 2)))
         body = body.replace("RECORD", ascii(draw_record(rng, 3)))
         handlers.append(HANDLER.format(number=number, body=body))
-    return HEAD + "".join(handlers) + TAIL
+    return HEAD + "".join(handlers)
 
 
 def unshared(value):

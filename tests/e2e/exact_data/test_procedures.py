@@ -10,6 +10,8 @@ from contextlib import ExitStack
 
 import pytest
 
+from pyraft_fast._storage import snapshot
+from pyraft_fast._storage.names import NodeFile
 from tests.e2e.cluster import PATIENT, Cluster, connect, eventually
 from tests.e2e.exact_data.commands import ROUTES, collections_of, content_of, send
 from tests.e2e.exact_data.programs import (
@@ -21,6 +23,7 @@ from tests.e2e.exact_data.programs import (
     draw_program,
 )
 from tests.e2e.sharding.nodes import groups, tool
+from tests.support.thresholds import as_source, draw_counter, draw_thresholds
 from tests.unit.commands.conftest import redis_client  # noqa: F401
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
@@ -28,6 +31,10 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
 RECORDS = {f"{TAG}:record:{count}:{twin}": count for count in FIELD_COUNTS for twin in "ab"}
 LARGE, QUEUE = f"{TAG}:large", f"{TAG}:queue"
 REPAIR_SECONDS = 30
+LAUNCHER = """
+from program import HANDLERS, raft
+raise SystemExit(raft.make_default_node(handlers=HANDLERS).run())
+"""
 
 
 def raw_client(port):
@@ -116,6 +123,13 @@ def restart_from_snapshot(cluster):
     node.start()
 
 
+def age(node, rng):
+    """Give the snapshot on which a restored cluster will be founded a high index and term."""
+    path = NodeFile.LOAD.path(str(node.folder), node.nid)
+    meta = snapshot.read_meta(path)._replace(index=draw_counter(rng), term=draw_counter(rng))
+    snapshot.write_snapshot(path, meta, list(snapshot.read_items(path)))
+
+
 def kill_leader(cluster):
     node = cluster.leader()
     node.kill()
@@ -151,17 +165,25 @@ def repair_twice(cluster):
 
 
 @pytest.mark.parametrize(
-    ("seed", "is_long"),
+    ("seed", "is_long", "is_lowered"),
     [
-        pytest.param(0, False, marks=pytest.mark.smoke),
-        *(pytest.param(seed, True, marks=pytest.mark.long) for seed in (1, 2, 3)),
+        pytest.param(0, False, True, marks=pytest.mark.smoke),
+        *(pytest.param(seed, True, False, marks=pytest.mark.long) for seed in (1, 2, 3)),
+        *(pytest.param(seed, False, True, marks=pytest.mark.long) for seed in (4, 5, 6, 7)),
     ],
 )
-def test_data_stay_exact(tmp_path, redis_client, seed, is_long):  # noqa: F811
+def test_data_stay_exact(tmp_path, monkeypatch, redis_client, seed, is_long, is_lowered):  # noqa: F811
     rng = random.Random(seed)
     path, size = tmp_path / "program.py", 3 if is_long else 1
     path.write_text(draw_program(rng))
-    program = [str(path)]
+    # A larger record's shared parts are copied a second later, and only LARGE waits for that.
+    kept = "record_length_max", "record_values_max"
+    lowered = draw_thresholds(seed, kept) if is_lowered else {}
+    launcher = tmp_path / "launcher.py"
+    launcher.write_text(as_source(lowered) + LAUNCHER)
+    program = [str(launcher)]
+    if is_lowered and seed % 2:
+        monkeypatch.setenv("PYRAFT_FAST_PLAIN", "1")
     with ExitStack() as stack:
         reference = stack.enter_context(raw_client(redis_client.get_connection_kwargs()["port"]))
         reference.flushall()
@@ -191,7 +213,9 @@ def test_data_stay_exact(tmp_path, redis_client, seed, is_long):  # noqa: F811
         backup = back_up(first, "first.backup")
         for node in restored.nodes:
             run_tool("restore", backup, "-i", node.nid, "--dir", node.folder)
+            age(node, random.Random(seed))
         go_on(restored.start(*PATIENT))
+        assert int(restored.leader().info()["raft_commit_index"]) > 2**20
 
         backup = back_up(restored, "restored.backup")
         grouped = stack.enter_context(groups(tmp_path, 0, *PATIENT, size=size))

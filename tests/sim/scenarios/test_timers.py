@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Index, Machine, Timers, read, write
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import TryAgain
-from pyraft_fast.machines._state import views
 from tests.sim.cluster import Cluster
 from tests.sim.scenarios.proposals import Intercepted
 from tests.support.samples import sample
@@ -176,8 +176,8 @@ def test_only_one_of_many_callers_gets_a_unique_value() -> None:
 
 
 def test_a_restarted_node_is_ready_only_with_its_indexes(monkeypatch: Any) -> None:
-    monkeypatch.setattr(views, "STEP_ITEMS", 8)
-    monkeypatch.setattr(views, "READ_ITEMS_MAX", 8)
+    monkeypatch.setattr(thresholds, "index_step_items", 8)
+    monkeypatch.setattr(thresholds, "read_indexed_items_max", 8)
     with Cluster(1, machines=[Scores]) as cluster:
         node, client = cluster.leader(), cluster.client()
         for reply in [client.send("scores.put", id, id) for id in range(800)]:

@@ -17,6 +17,7 @@ import pytest
 import redis
 
 from tests.support.peers import KNOWN, require_program, require_version
+from tests.support.thresholds import SCANS, draw_thresholds, using
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.redis_versions import is_7_4
 
@@ -24,6 +25,13 @@ from tests.unit.commands.redis_versions import is_7_4
 @pytest.fixture
 def node() -> FakeNode:
     return FakeNode()
+
+
+@pytest.fixture
+def low_thresholds(seed: int) -> Iterator[None]:
+    """With an even seed, a test's little data take the paths of large data."""
+    with using({} if seed % 2 else draw_thresholds(seed, keep=SCANS)):
+        yield
 
 
 def _free_port() -> int:

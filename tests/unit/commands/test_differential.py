@@ -29,6 +29,7 @@ from tests.unit.commands.redis_versions import node_like
 
 @pytest.mark.parametrize("seed", sample(2, range(6)))
 @pytest.mark.parametrize("family", [*FAMILIES, None], ids=lambda f: getattr(f, "__name__", "all"))
+@pytest.mark.usefixtures("low_thresholds")
 def test_replies_match_those_of_redis(reference: Any, family: Any, seed: int) -> None:
     dealer = Dealer(seed)
     node = node_like(reference)

@@ -23,6 +23,7 @@ from tests.unit.commands.redis_versions import node_like
 
 @pytest.mark.parametrize("seed", sample(2, range(8)))
 @pytest.mark.parametrize("family", FAMILIES, ids=lambda f: f.__name__)
+@pytest.mark.usefixtures("low_thresholds")
 def test_replies_match_those_of_redis(reference: Any, family: Any, seed: int) -> None:
     dealer = Dealer(seed)
     node = node_like(reference)

@@ -73,6 +73,7 @@ def upgraded(node: FakeNode, client: Any) -> FakeNode:
 
 @pytest.mark.parametrize("seed", sample(1, range(6)))
 @pytest.mark.parametrize("lines", [FIELDS + PAST, STRINGS, COUNTS], ids=["hash", "string", "count"])
+@pytest.mark.usefixtures("low_thresholds")
 def test_replies_match_those_of_a_newer_server(newer_client: Any, lines: str, seed: int) -> None:
     node, history = upgraded(FakeNode(), newer_client), commands(lines, seed, 1500)
     for at, command in enumerate(history):

@@ -220,6 +220,7 @@ def server(request: pytest.FixtureRequest, reference: Any) -> Iterator[tuple[Ser
 
 
 @pytest.mark.parametrize("seed", sample(2, range(5)))
+@pytest.mark.usefixtures("low_thresholds")
 def test_odd_commands_get_the_replies_of_redis(
     server: tuple[Server, int], reference: Any, seed: int
 ) -> None:

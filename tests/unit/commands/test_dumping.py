@@ -150,6 +150,7 @@ def asking(client: Any) -> Any:
 
 @pytest.mark.parametrize("settings", [USUAL, LOOSE, PACKED], ids=["usual", "loose", "packed"])
 @pytest.mark.parametrize("seed", range(5))
+@pytest.mark.usefixtures("low_thresholds")
 def test_each_side_restores_what_the_other_dumps(
     ours: FakeNode, redis_client: Any, settings: dict[str, Any], seed: int
 ) -> None:

@@ -14,9 +14,9 @@ from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.codes import clone, freeze, thaw
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import LongList, RedisList
-from pyraft_fast._commands.types.long_lists import BLOCK, LONG_END_MAX, LONG_MIN
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._entry import Packed
+from pyraft_fast._thresholds import thresholds
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
 
@@ -32,7 +32,14 @@ def change(rng: Random, ours: Any, plain: list[Any]) -> Any:
     value = rng.choice(ODD) if rng.random() < 0.1 else str(rng.randrange(50))
     size = len(plain)
     at = rng.choice([0, size // 2, size - 1, rng.randint(-size - 2, size + 2)])
-    many = [str(rng.randrange(50)) for _ in range(rng.choice([1, 3, BLOCK, 3 * LONG_END_MAX]))]
+    many = [
+        str(rng.randrange(50))
+        for _ in range(
+            rng.choice(
+                [1, 3, thresholds.list_block_elements, 3 * thresholds.list_block_elements * 2]
+            )
+        )
+    ]
     what = rng.randrange(14)
     if what == 0:
         ours.append(value)
@@ -52,11 +59,11 @@ def change(rng: Random, ours: Any, plain: list[Any]) -> Any:
     elif what == 5:
         return [answer(one.pop, at) for one in (ours, plain)]
     elif what == 6:
-        for _ in range(rng.randrange(2 * LONG_END_MAX)):
+        for _ in range(rng.randrange(2 * thresholds.list_block_elements * 2)):
             if plain:
                 assert ours.popleft() == plain.pop(0)
     elif what == 7:
-        for _ in range(rng.randrange(2 * LONG_END_MAX)):
+        for _ in range(rng.randrange(2 * thresholds.list_block_elements * 2)):
             if plain:
                 assert ours.pop() == plain.pop()
     elif what == 8:
@@ -132,7 +139,7 @@ def test_the_middle_lies_packed_and_costs_little() -> None:
 
 
 def test_snapshots_and_copies_are_those_of_any_list() -> None:
-    items: list[Any] = [f"value:{at}" for at in range(LONG_MIN)]
+    items: list[Any] = [f"value:{at}" for at in range(thresholds.long_list_min)]
     ours, plain = LongList(items), RedisList(items)
     assert freeze(ours) == freeze(plain)
     thawed = thaw(*freeze(ours))
@@ -191,10 +198,13 @@ def test_a_growing_list_becomes_a_long_list_transparently() -> None:
     for push in ("rpush", "lpush"):
         node = FakeNode()
         node.store.agree(Agreement(level=2))
-        assert node.run(push, "k", *map(str, range(LONG_MIN - 1))) == LONG_MIN - 1
+        assert (
+            node.run(push, "k", *map(str, range(thresholds.long_list_min - 1)))
+            == thresholds.long_list_min - 1
+        )
         assert type(node.data["k"]) is RedisList
         for at in range(3):
-            assert node.run(push, "k", str(at)) == LONG_MIN + at
+            assert node.run(push, "k", str(at)) == thresholds.long_list_min + at
         assert type(node.data["k"]) is LongList
         assert isinstance(node.data["k"], RedisList)
         assert node.run("type", "k") == "list"

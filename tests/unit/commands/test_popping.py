@@ -17,6 +17,7 @@ def deep(reply: Any) -> Any:
 
 
 @pytest.mark.parametrize("seed", sample(2, range(4)))
+@pytest.mark.usefixtures("low_thresholds")
 def test_replies_match_those_of_redis(reference: Any, seed: int) -> None:
     dealer, node = Dealer(seed), node_like(reference)
     reference.flushall()

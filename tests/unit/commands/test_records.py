@@ -12,6 +12,7 @@ from pyraft_fast._commands.types import LongList, RedisList, RedisSet, Stream
 from pyraft_fast._commands.words import text
 from pyraft_fast._native._entry import packb
 from pyraft_fast._rdb.payload import FOOTER_BYTES, TYPED_MARK, seal
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast._tools.data import pieces
 from pyraft_fast.errors import CommandError
 from tests.unit.commands.fake_node import START_MS, at_level, reloaded, snapshot_of
@@ -100,7 +101,7 @@ def test_redis_gets_the_flat_form_of_a_record(node, redis_client):
 
 @pytest.mark.parametrize("make", [list, RedisList, RedisSet, dict.fromkeys])
 def test_a_large_record_is_imported_in_pieces(node, make):
-    value = make(range(2 * pieces.PIECE_WORDS + 1))
+    value = make(range(2 * thresholds.import_piece_words + 1))
     commands = [piece[0] for piece in pieces.pieces_of("key", (RECORD, Record(value, {})))]
     for name, key, ttl_ms, payload, option in commands:
         node.run(name, key, str(ttl_ms), text(payload), option)

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state import scans
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.scans import repeatable_page, whole_order
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._thresholds import thresholds
 from tests.support.samples import sample
 from tests.support.twins import released_scans
 from tests.unit.commands.fake_node import FakeNode, at_level, shown
@@ -92,7 +92,7 @@ def test_no_scan_misses_a_key_that_stays(
 ) -> None:
     """This holds across nodes, restarts and changes, however few keys are ordered at a time."""
     rng = Random(seed)
-    monkeypatch.setattr(scans, "READ_KEYS", rng.choice([5, 40, 300, 10_000]))
+    monkeypatch.setattr(thresholds, "scan_step_keys", rng.choice([5, 40, 300, 10_000]))
     replicas = [Replica(1 if mixed else 2, mixed and nid == 0) for nid in range(3)]
     size, version = rng.choice([30, 400, 2000]), 1
     names = [f"{rng.choice(['k', 'ü', ''])}{at}" for at in range(2 * size)]

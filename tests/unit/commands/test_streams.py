@@ -208,11 +208,13 @@ def hold(
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.usefixtures("low_thresholds")
 def test_entries_come_and_go_as_in_redis(reference: Any, seed: int) -> None:
     hold(node_like(reference), reference, Streams(seed), [entries], 1500)
 
 
 @pytest.mark.parametrize("seed", sample(2, range(6)))
+@pytest.mark.usefixtures("low_thresholds")
 def test_groups_share_entries_out_as_in_redis(reference: Any, seed: int) -> None:
     node = node_like(reference)
     node.clock_ms = reference.time()[0] * 1000
@@ -238,6 +240,7 @@ def crowds(d: Streams) -> Command:
 
 
 @pytest.mark.parametrize("seed", range(2))
+@pytest.mark.usefixtures("low_thresholds")
 def test_whole_blocks_are_trimmed_where_redis_trims_them(reference: Any, seed: int) -> None:
     hold(node_like(reference), reference, Streams(seed), [crowds], 2000)
 

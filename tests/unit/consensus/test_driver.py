@@ -9,7 +9,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pyraft_fast._consensus import disk_space, driver
+from pyraft_fast._consensus import disk_space
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.resend import WAIT_SECONDS
 from pyraft_fast._consensus.transport.frames import FrameType
@@ -23,6 +23,7 @@ from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.reads import LEASE_WANTED_TICKS
 from pyraft_fast._raft.work import Role
+from pyraft_fast._thresholds import thresholds
 from tests.unit.consensus.lone_driver import Bench, leading, until
 from tests.unit.raft.lease_holder import leased
 from tests.unit.raft.single import (
@@ -267,7 +268,7 @@ def test_behind_a_snapshot_a_tail_of_the_log_is_kept_and_more_for_live_peers(
     fits_max: int,
     kept: int,
 ) -> None:
-    monkeypatch.setattr(driver, "TAIL_ENTRIES", 5)
+    monkeypatch.setattr(thresholds, "tail_entries", 5)
 
     async def main() -> None:
         bench = Bench(tmp_path, voters=1, membership=members(1, learners=1))

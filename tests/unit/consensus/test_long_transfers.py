@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN, Transfers
+from pyraft_fast._consensus.transport.large_messages import Transfers
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._raft.raft import Raft
+from pyraft_fast._thresholds import thresholds
 from tests.unit.raft.single import lead, obey, raft_of, tick
 
 pytestmark = pytest.mark.from_source
@@ -37,7 +38,7 @@ class Scene:
 
 def test_a_long_message_counts_as_long_as_it_moves() -> None:
     scene = Scene()
-    scene.queued["2"] = LONG_BYTES_MIN
+    scene.queued["2"] = thresholds.long_queue_bytes_min
     assert not scene.is_heard("2"), "it was only just queued"
     scene.moved["2"] += 1000
     assert scene.is_heard("2")
@@ -55,7 +56,7 @@ def test_a_long_message_counts_as_long_as_it_moves() -> None:
 
 def test_a_new_link_is_no_sign_of_life() -> None:
     scene = Scene()
-    scene.queued["2"], scene.moved["2"] = LONG_BYTES_MIN, 5000
+    scene.queued["2"], scene.moved["2"] = thresholds.long_queue_bytes_min, 5000
     assert not scene.is_heard("2")
     scene.moved["2"] = 0
     assert not scene.is_heard("2")

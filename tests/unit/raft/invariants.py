@@ -32,8 +32,13 @@ class Invariants:
         self.places: dict[tuple[int, int], tuple[bytes, int]] = {}
         self.committed: dict[int, Entry] = {}
         self.commit_terms: dict[int, int] = {}
+        self.first = 1
         self.commit = 0
         self.reads: dict[tuple[int, int], int] = {}
+
+    def begin_after(self, index: int) -> None:
+        """The cluster is founded on a snapshot with this index."""
+        self.first, self.commit = index + 1, index
 
     def election_safety(self, raft: Raft) -> None:
         """Each term has at most one leader, which is a voter and has every committed entry."""
@@ -52,7 +57,7 @@ class Invariants:
 
     def leader_completeness(self, raft: Raft) -> None:
         """A leader has every entry that was committed in earlier terms."""
-        for index in range(max(raft.log.first, 1), self.commit + 1):
+        for index in range(max(raft.log.first, self.first), self.commit + 1):
             if self.commit_terms[index] < raft.term:
                 have = raft.log.term(index)
                 require(
@@ -83,7 +88,7 @@ class Invariants:
         if entry.index > self.commit:
             self._config_safety(entry)
             require(entry.index == self.commit + 1, "commits have no gap", raft.nid, entry)
-            if entry.index > 1:
+            if entry.index > self.first:
                 older = self.committed[entry.index - 1].time_ms
                 require(entry.time_ms >= older, "cluster time never falls", raft.nid, entry)
             self.commit = entry.index
@@ -93,7 +98,7 @@ class Invariants:
         if entry.kind != KIND_CONFIG:
             return
         new = Membership.decode(entry.payload)
-        for index in range(entry.index - 1, 0, -1):
+        for index in reversed(range(self.first, entry.index)):
             if self.committed[index].kind == KIND_CONFIG:
                 new.check_follows(Membership.decode(self.committed[index].payload))
                 return

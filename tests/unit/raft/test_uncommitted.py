@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast._native._entry import KIND_COMMANDS
-from pyraft_fast._raft import log as log_module
 from pyraft_fast._raft import state as state_module
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftConfig
+from pyraft_fast._thresholds import thresholds
 from tests.unit.raft.cluster import Cluster
 from tests.unit.raft.single import CONFIG, accept, lead, members, obey, raft_of, tick
 
@@ -107,7 +107,7 @@ def test_the_number_of_entries_is_bounded_too(monkeypatch: pytest.MonkeyPatch) -
 def test_uncommitted_entries_stay_in_memory_and_are_counted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(log_module, "LOG_CACHE_ENTRIES_MAX", 4)
+    monkeypatch.setattr(thresholds, "cached_entries_max", 4)
     raft = ready(CONFIG._replace(uncommitted_bytes_max=5000))
     for _ in range(10):
         assert propose(raft, 100)

@@ -10,7 +10,8 @@ from pyraft_fast._commands.data.dump import value_of
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value
-from pyraft_fast._tools.data.pieces import PIECE_BYTES, PIECE_WORDS
+from pyraft_fast._thresholds import thresholds
+from pyraft_fast._tools.data.pieces import PIECE_BYTES
 from pyraft_fast.errors import CommandError, Uncertain
 from tests.unit.commands.fake_node import START_MS
 from tests.unit.rdb.local import LocalClient, LocalTarget
@@ -30,7 +31,7 @@ def test_the_pieces_make_the_same_value(kind: str) -> None:
     target.put_payload(0, "key", 0, dump_value((kind, VALUES[kind])))
     assert value_of(*freeze(target.node.data["key"])) == (kind, VALUES[kind])
     assert (target.run("keys", "*"), target.run("pttl", "key")) == (["key"], -1)
-    assert max(map(len, target.sent)) <= PIECE_WORDS + 2
+    assert max(map(len, target.sent)) <= thresholds.import_piece_words + 2
     assert max(sum(map(len, words)) for words in target.sent) < PIECE_BYTES + 100
 
 

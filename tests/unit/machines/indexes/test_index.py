@@ -18,11 +18,11 @@ from pydantic import BaseModel, Field, create_model
 
 from pyraft_fast import Index, Machine, Page, Table, read, write
 from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._indexes.entries import write_cursor
-from pyraft_fast.machines._state import views
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
@@ -39,7 +39,7 @@ class Offer:
 
 @pytest.fixture
 def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(views, "STEP_ITEMS", 8)
+    monkeypatch.setattr(thresholds, "index_step_items", 8)
 
 
 def test_assigning_to_an_index_points_to_its_table() -> None:
@@ -89,7 +89,7 @@ def test_an_index_agrees_with_sorting_the_table(small_steps: None) -> None:
 
 
 def test_a_read_does_not_stall_a_node_that_is_indexing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(views, "READ_ITEMS_MAX", 1)
+    monkeypatch.setattr(thresholds, "read_indexed_items_max", 1)
     old = Bench(Second).migrate()
     old(lambda m: m.places.update(a=Seat(2), b=Seat(1)))
     run = Bench(Second, before=old)

@@ -17,6 +17,7 @@ from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.migration import Migration
+from tests.support.thresholds import using
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch, text
 from tests.unit.machines.seats import First, OldSeat, Second
@@ -137,7 +138,8 @@ def test_using_an_index_in_migrate_counts_as_walking_the_table() -> None:
             self.cheap = self.by_price.count(high=9)
 
     run = Bench(Counted, before=filled())
-    assert not Migration(run.lineage, run.lineage.newest).rehearse(100)
+    with using({"migrated_items_max": 100}):
+        assert not Migration(run.lineage, run.lineage.newest).rehearse()
     assert run.migrate()(lambda m: m.cheap) == 10
 
 

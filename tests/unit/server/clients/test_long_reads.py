@@ -4,12 +4,13 @@ import pytest
 import redis
 
 from pyraft_fast._commands.data import dump
+from pyraft_fast._thresholds import thresholds
 from tests.unit.server.fake import eventually, running
 
 
 @pytest.mark.parametrize("database", [0, 2])
 def test_a_long_dump_holds_up_only_its_own_client(tmp_path, monkeypatch, database):
-    monkeypatch.setattr(dump, "LONG_STREAM_ENTRIES", 10)
+    monkeypatch.setattr(thresholds, "dumped_stream_entries_max", 10)
     monkeypatch.setattr(dump, "STEP_BYTES", 1)
     with running(tmp_path) as node, redis.Redis("127.0.0.1", node.engine.port, database) as other:
         other.eval("for i = 1, 250 do redis.call('xadd', 's', i, 'f', i) end", 0)

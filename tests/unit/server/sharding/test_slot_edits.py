@@ -13,6 +13,7 @@ from pyraft_fast._server.sharding import chunks, edits
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import KEY, STORE
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import RaftException
 from tests.e2e.sharding.moves import moving as moving
 
@@ -47,9 +48,9 @@ def groups(moving, monkeypatch):
         group.store.agree(Agreement(5))
     moving[0].router.touched = edits.EditRecorder()
     moving[0].store.data.pack(-1)  # these values stand for large ones, which are never packed
-    monkeypatch.setattr(chunks, "WHOLE_ITEMS_MAX", 50)
+    monkeypatch.setattr(thresholds, "moved_elements_max", 50)
     monkeypatch.setattr(chunks, "SMALL_BYTES", 0)
-    monkeypatch.setattr(edits, "PIECE_ITEMS", 30)
+    monkeypatch.setattr(thresholds, "move_piece_elements", 30)
     return moving
 
 

@@ -12,7 +12,8 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._native._keyspace import digest
 from pyraft_fast._server.apply import applier as apply
-from pyraft_fast._storage import parts, snapshot
+from pyraft_fast._storage import snapshot
+from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import StorageError
 from tests.unit.server.fake import FakeNode, first_level_log, running, service
 
@@ -33,9 +34,9 @@ MAKERS = {
 @pytest.fixture(autouse=True)
 def short(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the steps short."""
-    monkeypatch.setattr(parts, "STEP_BYTES", 1000)
-    monkeypatch.setattr(parts, "STEP_ELEMENTS", STEP)
-    monkeypatch.setattr(codes, "STEP_VALUES", 2 * STEP)
+    monkeypatch.setattr(thresholds, "decoded_bytes_max", 1000)
+    monkeypatch.setattr(thresholds, "decode_step_elements", STEP)
+    monkeypatch.setattr(thresholds, "thaw_step_elements", STEP)
     monkeypatch.setattr(apply, "LENGTH_PER_SLICE", STEP)
 
 
