@@ -2,12 +2,10 @@ cimport cython
 
 from pyraft_fast._native._queues cimport Numbers
 
-cdef long long _OFFSET_BITS
-
 
 @cython.final
 cdef class Positions:
     cdef public long long first, last
-    cdef Numbers _cells
+    cdef Numbers _sequences, _offsets
 
     cpdef put(self, long long index, long long sequence, long long offset)

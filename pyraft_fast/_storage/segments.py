@@ -36,7 +36,6 @@ from pyraft_fast._storage.write_groups import (
 from pyraft_fast.errors import DamagedFile, NewerFile, StorageError, broken
 
 _HEAD_BYTES_MAX = 4096
-_OFFSET_BITS = 40
 
 
 class RecoveredLog(NamedTuple):
@@ -88,7 +87,7 @@ class TornTail(NamedTuple):
 class Positions:
     """The disk position of each entry in `first`..`last`.
 
-    A position takes 8 bytes, and its entry at least 64 on disk. Positions increase with the index,
+    A position takes 16 bytes, and its entry at least 64 on disk. Positions increase with the index,
     because overwriting an entry discards all later ones. They are dropped only when their segment
     is deleted, even if the log grows long without a snapshot: an entry without a position cannot be
     read.
@@ -97,13 +96,15 @@ class Positions:
     def __init__(self, first: int) -> None:
         self.first = first
         self.last = first - 1  # of the newest entry
-        self._cells = Numbers()
+        self._sequences = Numbers()
+        self._offsets = Numbers()
 
     def put(self, index: int, sequence: int, offset: int) -> None:
         """Record that entry `index` is at `offset` of segment `sequence`, and drop later ones."""
         if index != self.last + 1:
             self._cut(index)
-        self._cells.append(sequence << _OFFSET_BITS | offset)
+        self._sequences.append(sequence)
+        self._offsets.append(offset)
         self.last = index
 
     def _cut(self, index: int) -> None:
@@ -113,28 +114,29 @@ class Positions:
         if index <= self.first:
             self.restart(index)
         else:
-            self._cells.keep(index - self.first)
+            self._sequences.keep(index - self.first)
+            self._offsets.keep(index - self.first)
 
     def restart(self, first: int) -> None:
         """Forget all entries; the next one is `first`."""
         self.first, self.last = first, first - 1
-        self._cells.keep(0)
+        self._sequences.keep(0)
+        self._offsets.keep(0)
 
     def forget_below(self, index: int) -> None:
         """Forget any entries below `index`."""
-        count = min(max(index - self.first, 0), self._cells.size)
-        self._cells.drop(count)
+        count = min(max(index - self.first, 0), self._offsets.size)
+        self._sequences.drop(count)
+        self._offsets.drop(count)
         self.first += count
 
     def locate(self, index: int) -> tuple[int, int]:
         """(sequence, offset) of an entry among `first`..`last`."""
-        cell = self._cells.at(index - self.first)
-        sequence = cell >> _OFFSET_BITS
-        return sequence, cell - (sequence << _OFFSET_BITS)
+        return self._sequences.at(index - self.first), self._offsets.at(index - self.first)
 
     def first_behind(self, sequence: int) -> int:
         """The lowest index in a segment newer than `sequence`; `last + 1` if there is none."""
-        return self.first + self._cells.count_up_to((sequence + 1 << _OFFSET_BITS) - 1)
+        return self.first + self._sequences.count_up_to(sequence)
 
 
 class LogOnDisk(NamedTuple):

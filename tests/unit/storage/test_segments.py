@@ -266,6 +266,15 @@ def test_a_segment_of_another_log_is_named():
 # Positions
 
 
+@pytest.mark.parametrize("sequence", [2**23, 2**32])
+def test_entries_are_found_after_millions_of_segments(sequence: int) -> None:
+    positions = Positions(1)
+    positions.put(1, sequence - 1, 64)
+    positions.put(2, sequence, 128)
+    assert positions.locate(2) == (sequence, 128)
+    assert positions.first_behind(sequence - 1) == 2
+
+
 @given(st.lists(st.tuples(st.integers(0, 12), st.integers(1, 3)), max_size=60))
 def test_positions_know_where_the_living_entries_are(steps):
     positions = Positions(1)
