@@ -16,6 +16,9 @@ VALUE_BYTES_MAX: Final = 256 * MIB  # all strings of one value in Redis' seriali
 GLOB_STEPS_MAX: Final = 128 * MIB  # matching steps of a pattern, beyond a linear allowance
 NESTING_MAX: Final = 32  # lists and dicts inside one value, or replies inside replies
 
+# Handlers
+STORED_INT_DIGITS_MAX: Final = 4000  # Python refuses to print an int of more than 4,300 digits
+
 # Scripts
 SCRIPT_STEPS_MAX: Final = 100_000_000  # about one second; the data add more, see `lua.budget`
 SCRIPT_MEMORY_BYTES_MAX: Final = 256 * MIB

@@ -18,7 +18,6 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable
-from decimal import Decimal
 from functools import partial, update_wrapper
 from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
@@ -41,7 +40,7 @@ from pyraft_fast._commands.handlers.replies import plain_reply, record_depth_of
 from pyraft_fast._commands.handlers.signatures import table_of
 from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
+from pyraft_fast._commands.state.codes import DATABASE, KEYLESS, is_plain
 from pyraft_fast._commands.state.handler_warnings import BYTES_AS_REPR, TUPLE_ARGUMENT
 from pyraft_fast._commands.targets import worker_of
 from pyraft_fast._config.address import parse_address
@@ -54,6 +53,7 @@ from pyraft_fast._server.process.restore import import_snapshot, locate
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import (
+    CommandError,
     ConfigError,
     CrossSlot,
     RaftException,
@@ -365,11 +365,12 @@ class RaftNode(NodeContextManager):
 
     # Requests
 
-    def call(self, *words: str | bytes | float | Decimal) -> Any:
+    def call(self, *words: object) -> Any:
         """Run a command with the words that a client would send, and raise any error.
 
         In a handler, a built-in command runs at once, as with `redis.call` in a script. Elsewhere
-        this waits for the answer, like `request`. OK is True, and scores are floats.
+        this waits for the answer, like `request`. OK is True, and scores are floats. An element
+        of a list, or a value of a hash, may be a record: a list, tuple or dict, which is copied.
         """
         reply = self.store.tracker.call(HandlerRun, self, words)
         if reply is not NotImplemented:
@@ -379,6 +380,11 @@ class RaftNode(NodeContextManager):
             numbered = tuple(int(word) if isinstance(word, bool) else word for word in words)
             return self.propose(words_of(numbered))
         command = words_of(words)
+        if not is_plain(command):  # the log would refuse it, or turn its tuples into lists
+            raise CommandError(
+                "outside a handler, a record can hold only lists, dicts, str, bytes, bool, None, "
+                "floats and ints of 64 bits; let a write handler store other types"
+            )
         return plain_reply(self.propose(command), record_depth_of(name, command))
 
     def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:

@@ -375,5 +375,6 @@ def draw_keys(object data, Py_ssize_t count, bint repeats, random, /):
 include "_elements_due.pxi"
 include "_elements_lists.pxi"
 include "_elements_long.pxi"
+include "_elements_iterators.pxi"
 
 layouts_hold = _dicts_are_known and _deques_are_known

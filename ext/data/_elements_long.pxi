@@ -17,6 +17,7 @@ cdef class Middle:
     cdef public Py_ssize_t inner  # elements in front and in all blocks
     cdef readonly Py_ssize_t block_size  # an end that is twice as long gives up a block
     cdef public bint is_even  # all blocks have that size
+    cdef public size_t changes  # rises when an index gets another element; see `ListIterator`
 
     def __cinit__(self):
         self.front, self.blocks, self.sizes = deque(), deque(), deque()
@@ -46,6 +47,7 @@ def long_push(self, value, /):
 def long_appendleft(self, value, /):
     """Put an element in front."""
     cdef Middle middle = self.middle
+    middle.changes += 1
     middle.front.appendleft(value)
     middle.inner += 1
     if deque_length(middle.front) >= 2 * middle.block_size:
@@ -56,6 +58,7 @@ def long_appendleft(self, value, /):
 def long_popleft(self, /):
     """Remove and return the first element; raises IndexError when there is none."""
     cdef Middle middle = self.middle
+    middle.changes += 1
     if not deque_length(middle.front) and not self.open_first():
         return _popleft(self)
     value = middle.front.popleft()
@@ -66,6 +69,7 @@ def long_popleft(self, /):
 @cython.binding(True)
 def long_pop(self, index=-1, /):
     """Remove and return the element at `index`; raises IndexError as a list does."""
+    (<Middle?> self.middle).changes += 1
     return _pop(self) if index is _last and deque_length(self) else self.pop_at(index)
 
 

@@ -57,6 +57,12 @@ cdef class Generator:
                 word = (word << 8) | data[number * WORD_BYTES + at]
             self.words[number] = scrambled(word + (stream * STATE_WORDS + number) * GAMMA)
 
+    def branch(self, uint64_t number, /):
+        """Right after `start` with a seed, choose one of 2**64 sequences within that stream."""
+        cdef int at
+        for at in range(STATE_WORDS):
+            self.words[at] = scrambled(self.words[at] + number * GAMMA)
+
     @property
     def state(self):
         """One word, or a tuple of four. A handler can store either."""

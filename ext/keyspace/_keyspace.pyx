@@ -53,6 +53,7 @@ from pyraft_fast._native._raw_text cimport (
     raw_counter,
     raw_text_in,
 )
+from pyraft_fast._native._scalars cimport encode_scalar, is_tagged_scalar
 
 cdef extern from "pythread.h":
     unsigned long PyThread_get_thread_ident() nogil
@@ -66,9 +67,10 @@ cdef enum:
     SHOWN_MAX = 128  # characters of a key in an error
     COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one
 
-cdef enum Expiry:  # what a handler has said about the deadline of a key that it sets
-    UNSTATED
-    STATED
+cdef enum Assignment:
+    BY_SUBSCRIPT  # `data[key] = value`, which says nothing about the key's deadline
+    BY_SET  # `data.set`, which does
+    BY_COMMAND  # `data.create`; the handler does not get to hold that value
 
 cdef object _nothing = object()
 
@@ -92,6 +94,7 @@ include "_keyspace_outcome.pxi"
 include "_keyspace_sharing.pxi"
 include "_keyspace_answers.pxi"
 include "_keyspace_writing.pxi"
+include "_keyspace_handler.pxi"
 include "_keyspace_enums.pxi"
 include "_keyspace_full_check.pxi"
 include "_keyspace_freeing.pxi"
@@ -314,7 +317,7 @@ cdef class Keyspace(GrowingDict):
 
     def __contains__(self, key, /):
         self.tracker.use_key(key)
-        return PyDict_Contains(self, key)
+        return PyDict_Contains(self, key) and not self.tracker.hides(key)
 
     def __len__(self):
         self.tracker.use_all_keys()
@@ -361,37 +364,50 @@ cdef class Keyspace(GrowingDict):
     cdef object handed(self, object key, object value):
         """A fetched value as a program gets it. Its lists are real ones, which JSON needs.
 
-        A write handler replaces the stored deque, as it does on every node. Others get a copy.
-        A deque that it has got stays in place until it returns, since it may still change that.
+        A write handler gets the stored container, and a read handler gets a copy. Any other thread
+        gets a copy of a list, and the stored container otherwise.
         """
         cdef KeyTracker tracker = self.tracker
-        cdef bint is_writing = tracker.in_write_handler()
-        cdef bint is_list = (
-            tracker.has_plain_lists and (is_writing or not tracker.may_change())
-            and (isinstance(value, deque) or (type(value) is list and tracker.is_other_thread()))
-            and len(value) <= sizes.plain_list_max
-        )
         expose(self, key, value)
-        if is_writing and not is_list and isinstance(value, deque):
-            tracker.notes.note_long_list(key)
-        elif is_writing and is_list and tracker.notes.had_long_list(key):
-            is_list = not tracker.stored.checker.keeps_long_lists()
-        if is_list and is_writing:
-            value = list(value)
-            self.put(key, value)
-        if is_list and not is_writing:
-            return _ReadOnlyList(value)
         # Old logs may rely on what a read has changed inside a write, which all nodes run.
-        is_reading = tracker.runner_here() == READ_HANDLER and tracker.has_plain_lists
-        if is_reading and not is_fixed(<PyObject*> value):
+        if not tracker.has_plain_lists or is_fixed(<PyObject*> value):
+            return value
+        if tracker.in_write_handler():
+            if type(value) is not dict and isinstance(value, deque):
+                value = self.convert_deque(key, value)
+            tracker.hold(value)
+            return value
+        if tracker.runner_here() == READ_HANDLER:
             return tracker.read_copies.get(key, value, tracker.digest)
+        if not tracker.may_change() and is_short_list(value):
+            return _ReadOnlyList(value)
         return value
+
+    cdef object convert_deque(self, object key, object items):
+        """Replace a short deque with a `list` for a write handler, and return what is then stored.
+
+        A deque that the handler already holds stays in place, since it may still change that.
+        """
+        cdef KeyTracker tracker = self.tracker
+        cdef bint is_held = tracker.holds(items)
+        if not tracker.stored.tracks_holds:  # older levels go by the key
+            if not is_short_list(items):
+                tracker.notes.note_long_list(key)
+            elif tracker.notes.had_long_list(key):
+                is_held = tracker.stored.checker.keeps_long_lists()
+        if is_held or not is_short_list(items):
+            return items
+        items = list_of(items)
+        self.put(key, items)
+        return items
 
     cdef object walked(self, object key):
         """The value at `key`, as a loop over all values gets it."""
+        if self.tracker.tracks_holds():
+            return self[key]
         value = self.handed(key, self.live(key))
         if self.tracker.in_write_handler() and not is_fixed(<PyObject*> value):
-            self.tracker.stored.check_at_end(key)  # a large keyspace is not tracked key by key
+            self.tracker.stored.check_at_end(key)  # older levels do not track each key of the loop
         return value
 
     cdef object fetched(self, object key, PyObject* found):
@@ -419,7 +435,7 @@ cdef class Keyspace(GrowingDict):
         """As `dict.get`."""
         self.tracker.use_key(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
-        if found is NULL:
+        if found is NULL or self.tracker.hides(key):
             return default
         if is_narrow(found):  # immutable
             return <object> found
@@ -440,15 +456,20 @@ cdef class Keyspace(GrowingDict):
 
     def set(self, key, value, *, bint keep_expiry):
         """Set a key. With `keep_expiry` its deadline stays, as with INCR; otherwise it goes."""
-        self.assign(key, value, STATED)
+        self.assign(key, value, BY_SET)
         if not keep_expiry:
             self.clear_deadline(key)
 
+    def create(self, key, value, /):
+        """Set a key to a container that a command has made or moved, without a deadline."""
+        self.assign(key, value, BY_COMMAND)
+        self.clear_deadline(key)
+
     def __setitem__(self, key, value, /):
-        self.assign(key, value, UNSTATED)
+        self.assign(key, value, BY_SUBSCRIPT)
 
     @cython.final
-    cdef inline int assign(self, object key, object value, Expiry expiry) except -1:
+    cdef inline int assign(self, object key, object value, Assignment how) except -1:
         cdef KeyTracker tracker = self.tracker
         cdef PyObject* found
         tracker.check_change(key)
@@ -462,14 +483,17 @@ cdef class Keyspace(GrowingDict):
         cdef bint is_handler = tracker.rules().is_in_write_handler
         if is_handler:
             if is_stored_as_is(value) and is_common(<PyObject*> key) and tracker.is_unobserved():
-                if expiry == UNSTATED:
+                if how == BY_SUBSCRIPT:
                     self.drop_expiry(key)
                 self.put(key, value)
                 return tracker.notes.note_assignment(key)
             value = tracker.stored.put(self, key, value)
+            if how != BY_COMMAND:
+                tracker.hold(value)
         found = PyDict_GetItemWithError(self, key)
-        same = value if found == <PyObject*> value else _nothing
-        if is_handler and expiry == UNSTATED and (
+        # Whether two equal decimals are one object differs between nodes, so it must not count.
+        same = value if found == <PyObject*> value and not is_tagged_scalar(value) else _nothing
+        if is_handler and how == BY_SUBSCRIPT and (
             same is _nothing or is_fixed(found)
             or (type(same) is bool and tracker.stored.checker.replaces_booleans())
         ):
@@ -513,6 +537,8 @@ cdef class Keyspace(GrowingDict):
         """As `dict.popitem`."""
         self.tracker.use_all_keys()
         self.tracker.check_change("popitem")
+        if self.tracker.tracks_holds() and PyDict_Size(self):
+            self.get(next(_dict_reversed(self)))  # so that its value is handed out like any other
         self.cancel_growth()  # the entry's position may be reused
         item = dict.popitem(self)
         if is_packed(<PyObject*> item[1]):

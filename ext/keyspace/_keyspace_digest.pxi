@@ -202,7 +202,7 @@ cdef u64 run(object items, int level) except? 0:
         return state
     if size > limit_at(level):
         items = ends_of(items, ENDS[level])
-    for item in items:
+    for item in list_of(items):
         state = mixed(state, walk(item, level + 1))
     return state
 
@@ -277,6 +277,9 @@ cdef u64 walk(object value, int level) except? 0:
         return unordered(_set_iter(value), PySet_GET_SIZE(value), level)
     if PyFrozenSet_Check(value):
         return unordered(_frozenset_iter(value), PySet_GET_SIZE(value), level)
+    if is_tagged_scalar(value):
+        tag, text = encode_scalar(value)
+        return mixed(mixed(IS_OTHER, tag), walk(text, level))
     return by_type(value)
 
 

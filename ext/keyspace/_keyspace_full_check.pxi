@@ -39,7 +39,7 @@ cdef class FullCheck:
         if kind == WRONG and is_enum(value):
             self.has_enums = True
             value = scalar_of(value)
-        elif kind == WRONG:
+        elif kind == WRONG and not is_tagged_scalar(value):
             self.has_unstorable = True
             value = rejoined(value) if type(value) is str else None
         if type(value) is str or type(value) is bytes or type(value) is RawText:

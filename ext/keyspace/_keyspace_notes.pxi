@@ -13,14 +13,17 @@ cdef class WriteNotes:
     # For the run's outcome, or None if that is not recorded. A key has True if it was assigned a
     # new value, False after any other change, or else the digest of the container that was fetched.
     cdef dict touched_keys
+    cdef dict first_digests  # those digests that a later change has replaced there, or None
+    cdef dict unsettled_deadlines  # has the keys of `review_deadline`, in order, or is None
     cdef set dropped_expiries  # the keys whose deadlines its assignments have removed, or None
+    cdef object expiring  # the store, if expired keys were left in it when the run began
+    # Only levels before `rules.HELD_CONTAINERS` need these two.
     cdef set long_lists  # the keys whose lists it has got as deques, or None
     cdef dict replaced_lists  # key -> a list that a command has replaced, and its copy; or None
-    cdef object expiring  # the store, if expired keys were left in it when the run began
 
     cdef inline int begin(self, bint has_outcome, object expiring) except -1:
         self.touched_keys = {} if has_outcome else None
-        self.dropped_expiries = self.long_lists = None
+        self.dropped_expiries = self.long_lists = self.first_digests = None
         self.expiring = expiring
         return 0
 
@@ -36,8 +39,21 @@ cdef class WriteNotes:
         return 0
 
     cdef inline int note_change(self, object key) except -1:
-        if self.touched_keys is not None and self.touched_keys.get(key) is not True:
+        if self.touched_keys is None:
+            return 0
+        before = self.touched_keys.get(key)
+        if type(before) is int:
+            if self.first_digests is None:
+                self.first_digests = {}
+            self.first_digests[key] = before
+        if before is not True:
             self.touched_keys[key] = False
+        return 0
+
+    cdef int note_unsettled_deadline(self, object key) except -1:
+        if self.unsettled_deadlines is None:
+            self.unsettled_deadlines = {}
+        self.unsettled_deadlines[key] = None
         return 0
 
     cdef inline int note_fetch(self, object key, object value, StoredContainers stored) except -1:

@@ -143,7 +143,7 @@ cdef u64 changed_keys(
         found = PyDict_GetItemWithError(data, key)
         if found is NULL:
             now = 1
-        elif before is True:
+        elif before is True and not stored.is_faulty(key, <object> found):  # it may have a cycle
             now = stored_digest(<object> found, True, WHOLE)
         else:
             now = in_place_digest(<object> found, stored)

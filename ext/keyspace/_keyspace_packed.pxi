@@ -143,7 +143,7 @@ cdef object packed_alone(object value):
 cdef list plain_of(object value, int form):
     """The snapshot form of one of our types, or None if a part of it is referenced elsewhere."""
     if form == FORM_RUN:
-        return list(value)
+        return list_of(value)
     if form == FORM_TREE:
         return value.flat()
     if form == FORM_ITEMS:

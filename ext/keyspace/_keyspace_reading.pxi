@@ -18,6 +18,7 @@ cdef class ReadCopies:
 
     cdef object copier  # copies what is no plain container
     cdef dict by_key
+    cdef set hidden_keys  # that `check_ttl` has found expired, or None
 
     def __cinit__(self):
         self.by_key = {}
@@ -26,7 +27,7 @@ cdef class ReadCopies:
         cdef Py_ssize_t left = sizes.read_copy_values_max
         if key in self.by_key:
             return self.by_key[key]
-        copy = copy_of(value, &left, self.copier)
+        copy = copy_of(list_of(value) if is_short_list(value) else value, &left, self.copier)
         if PyDict_Size(self.by_key) < sizes.digested_keys_max:
             self.by_key[key] = copy
             # `items()` has digested the original, and a copy lacks the deadlines of its fields.
@@ -37,6 +38,7 @@ cdef class ReadCopies:
     cdef inline object end(self, Keyspace data, ChangeDigest digest):
         """Drop the copies. Returns a key that `digest` has found changed, or `_nothing`."""
         changed = digest.end_read(data, self.by_key) if digest.is_on else _nothing
+        self.hidden_keys = None
         if PyDict_Size(self.by_key):
             PyDict_Clear(self.by_key)
         return changed

@@ -50,7 +50,7 @@ cdef int survey_container(object container, int depth, Survey* found) except -1:
     elif PyList_Check(container) or PyTuple_Check(container):
         survey_items(<PyObject*> container, 1, depth, found)
     elif isinstance(container, deque):  # sets and streams hold no lists or dicts
-        items = list(container)
+        items = list_of(container)
         survey_items(<PyObject*> items, 2, depth, found)
     return 0
 
@@ -83,9 +83,9 @@ cdef inline bint is_short_int(PyObject* value) noexcept:
 
 
 cdef int survey_key(object key, Survey* found) except -1:
-    if is_key(key):
+    if is_tagged_key(key):
         return 0
-    if is_key(plain_key(key)):
+    if is_tagged_key(plain_key(key)):
         found.has_enums = True
     else:
         found.has_unstorable = True
@@ -114,6 +114,8 @@ cdef inline int survey_item(
 
 
 cdef int survey_other(object value, bint has_others, int depth, Survey* found) except -1:
+    if is_tagged_scalar(value):
+        return 0
     cdef int kind = nature(value)
     if kind == HOLDER:
         if has_others or has_lifetimes(value):
@@ -141,12 +143,12 @@ cdef int separate(
     """
     value = data.live(key)
     if type(value) is tuple:
-        return data.put(key, copied(value, copier))
-    return separate_parts(value, stored, ignored_ids, copier)
+        return data.put(key, copy_shared(data, value, copier))
+    return separate_parts(data, value, stored, ignored_ids, copier)
 
 
 cdef int separate_parts(
-    object container, StoredContainers stored, list ignored_ids, object copier
+    Keyspace data, object container, StoredContainers stored, list ignored_ids, object copier
 ) except -1:
     cdef Py_ssize_t references = 2  # its place, and `part`
     if not isinstance(container, (dict, list, deque)):
@@ -157,16 +159,46 @@ cdef int separate_parts(
         references += 1
     for place in places(parts) if stored is None else stored.chosen(parts):
         part = parts[place]
-        if is_fixed(<PyObject*> part):
+        if is_fixed(<PyObject*> part) or type(part) is bool or is_tagged_scalar(part):
             continue
         if (
             is_held_elsewhere(<PyObject*> part, references, ignored_ids)
             or isinstance(part, tuple) or has_lifetimes(part)
         ):
-            container[place] = copied(part, copier)
+            container[place] = copy_shared(data, part, copier)
         else:
-            separate_parts(part, stored, ignored_ids, copier)
+            separate_parts(data, part, stored, ignored_ids, copier)
     return 0
+
+
+cdef object copy_shared(Keyspace data, object part, object copier):
+    """Copy a part that has another reference, and warn if that is in the data too."""
+    if type(part) is not tuple or has_holder(part):
+        data.tracker.stored.warn_if_stored_twice(data)
+    return copied(part, copier)
+
+
+cdef bint meets_part_again(object value, set met_ids, int depth, Py_ssize_t* values_left) except -1:
+    """Whether a mutable part of a value is among `met_ids`, to which this adds all that it meets.
+
+    Reference counts cannot tell a second stored place from a constant of the program, which is
+    harmless. This only leads to a warning, so it may give up when `values_left` is used up.
+    """
+    if is_fixed(<PyObject*> value) or nature(value) != HOLDER or depth >= NESTED_MAX:
+        return False
+    if type(value) is not tuple:
+        if <size_t> <void*> value in met_ids:
+            return True
+        met_ids.add(<size_t> <void*> value)
+    if not isinstance(value, (dict, list, tuple, deque)):
+        return False
+    for part in value.values() if PyDict_Check(value) else value:
+        values_left[0] -= 1
+        if values_left[0] < 0:
+            break
+        if meets_part_again(part, met_ids, depth + 1, values_left):
+            return True
+    return False
 
 
 def separate_shared(Keyspace data not None, key, copier, /):
@@ -174,6 +206,13 @@ def separate_shared(Keyspace data not None, key, copier, /):
     cdef PyObject* found = PyDict_GetItemWithError(data, key)
     if found == NULL or nature(<object> found) != HOLDER:  # a packed value shares nothing
         return False
+
+    # A handler's own check misses a shared container that it has moved to another database.
+    cdef bint is_plain = kind_of(found) == &PyDict_Type or kind_of(found) == &PyList_Type
+    if is_plain and refs_of(found) > 1 and data.tracker.stored.tracks_holds:
+        data.put(key, copied(<object> found, copier))
+        return True
+
     if not survey(<object> found, PY_SSIZE_T_MAX, PY_SSIZE_T_MAX).has_shared:
         return False
     separate(data, key, None, [], copier)

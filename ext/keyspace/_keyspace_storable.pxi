@@ -79,6 +79,26 @@ cdef bint is_name(object key) except -1:
     return key is None or PyBytes_Check(key) or (PyFloat_Check(key) and key == key)
 
 
+cdef bint is_tagged_key(object key, int depth=0) except -1:
+    """Like `is_key`, but it allows tagged scalars too."""
+    if type(key) is tuple:
+        for part in <tuple> key:
+            if depth >= NESTED_MAX or not is_tagged_key(part, depth + 1):
+                return False
+        return True
+    return is_key(key) or (is_tagged_scalar(key) and key == key)
+
+
+cdef inline bint is_short_list(object value) except -1:
+    """Whether it is a list in any form, and short enough to be copied for each command."""
+    return (type(value) is list or isinstance(value, deque)) and len(value) <= sizes.plain_list_max
+
+
+cdef list list_of(object items):
+    """Like `list(items)`, but quicker for one of our deques."""
+    return list(_deque_iter(items) if form_of(items) == FORM_RUN else items)
+
+
 cdef object inside(object value):
     """What a container holds, as a dict, list or tuple."""
     cdef PyTypeObject* kind = Py_TYPE(value)
@@ -86,7 +106,7 @@ cdef object inside(object value):
         return value
     form = _forms[type(value)]
     if form == FORM_RUN:
-        return list(value)
+        return list_of(value)
     if form == FORM_SCORES:
         return value.scores
     return value.items if form == FORM_ITEMS else value
@@ -144,7 +164,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
     cdef Py_ssize_t at = 0
     if type(value) is RawText:
         return str(value)
-    if is_fixed(<PyObject*> value) or is_enum(value):
+    if is_fixed(<PyObject*> value) or is_enum(value) or is_tagged_scalar(value):
         return value
     if left[0] < PY_SSIZE_T_MAX:
         left[0] -= len(value) if nature(value) == HOLDER else 1

@@ -76,6 +76,7 @@ cdef class KeyTracker:
     cdef readonly object handler  # its name, or None
     cdef readonly u64 handler_calls  # tells one long call from many short ones
     cdef object calls  # runs its `node.call`s, or None before the first
+    cdef dict held_lists  # by id: those that it has fetched or assigned, in any database
 
     # The parts, each of which has a file of its own.
     cdef readonly SlotGuard guard  # keeps a handler in its slot
@@ -94,6 +95,7 @@ cdef class KeyTracker:
 
     def __cinit__(self):
         self.runner = BUILT_IN_CODE
+        self.held_lists = {}
         self.guard = SlotGuard()
         self.stored = StoredContainers()
         self.notes = WriteNotes()
@@ -103,8 +105,9 @@ cdef class KeyTracker:
         self.listeners = KeyListeners()
 
     def share_guard(self, KeyTracker other not None, /):
-        """Use the guard of another database."""
+        """Use the guard of another database, and its record of held lists."""
         self.guard = other.guard
+        self.held_lists = other.held_lists
 
     def reserve(self, is_in_programs, /):
         """Let only this thread change the data, or with None, all threads again."""
@@ -189,6 +192,25 @@ cdef class KeyTracker:
         """Whether the running handler has fetched or assigned the container at this key."""
         return key in self.stored.fetched or key in self.stored.placed
 
+    cdef inline bint tracks_holds(self) noexcept:
+        return self.stored.tracks_holds and self.in_write_handler()
+
+    cdef inline int hold(self, object value) except -1:
+        """A write handler has this value in a variable, and may keep it there until it returns.
+
+        Reference counts could tell when it lets go. But they differ between nodes, and the form of
+        a list is part of its digest. Our reference also keeps the list from being packed.
+        """
+        if not self.stored.tracks_holds or type(value) is dict:
+            return 0
+        if type(value) is list or isinstance(value, deque):
+            self.held_lists[<size_t> <void*> value] = value
+        return 0
+
+    cpdef bint holds(self, object items) except -1:
+        """Whether the running handler may hold this list, which a command must then not replace."""
+        return PyDict_Size(self.held_lists) > 0 and <size_t> <void*> items in self.held_lists
+
     def confirm_no_expiry(self, key, /):
         """The running handler has said that this key is not to expire, so it needs no warning."""
         self.notes.forget_dropped_expiry(key)
@@ -207,6 +229,25 @@ cdef class KeyTracker:
         """Call this before a handler reads or changes the deadline of a key."""
         self.expire(key)
 
+    def review_deadline(self, key, /):
+        """Have the store look at this key's deadline when the running write handler returns."""
+        if self.in_write_handler():
+            self.notes.note_unsettled_deadline(key)
+
+    def drop_expired(self, store, key, /):
+        """Take an expired key from the running handler's sight, as pyraft's `check_ttl` does."""
+        if self.runner_here() == WRITE_HANDLER:
+            store.drop_due(key)
+        elif self.runner_here() == READ_HANDLER:
+            if self.read_copies.hidden_keys is None:
+                self.read_copies.hidden_keys = set()
+            self.read_copies.hidden_keys.add(key)
+
+    cdef inline bint hides(self, object key) except -1:
+        if self.read_copies.hidden_keys is None:
+            return False
+        return self.runner_here() == READ_HANDLER and key in self.read_copies.hidden_keys
+
     def expire_all(self, /):
         """The same for all keys. Raises CrossSlot in a group."""
         self.use_all_keys()
@@ -217,12 +258,17 @@ cdef class KeyTracker:
         return 0
 
     cdef int remove_expired(self, object key) except -1:
-        """Remove a key if it has expired, or with `_nothing` all that have."""
+        """Remove a key if it has expired, or with `_nothing` all that have.
+
+        The keys that this handler has ended itself stay. We get here only after a backlog of
+        expired keys, and the handler must see the same with and without one.
+        """
+        spared = self.notes.unsettled_deadlines or ()
         cdef Runner outer = self.enter(BUILT_IN_CODE)  # that is no change by the handler
         try:
             if key is _nothing:
-                self.notes.expiring.catch_up()
-            else:
+                self.notes.expiring.catch_up(spared)
+            elif key not in spared:
                 self.notes.expiring.remove_if_due(key)
         finally:
             self.leave(outer)
@@ -298,6 +344,7 @@ cdef class KeyTracker:
         if (
             PyUnicode_Check(value) or value is None or PyLong_Check(value)
             or PyFloat_Check(value) or PyBytes_Check(value)
+            or (type(value) is not dict and is_tagged_scalar(value))
         ):
             return 0
         if self.rules().is_in_write_handler:
@@ -310,6 +357,8 @@ cdef class KeyTracker:
 
     cdef int note_fetch_of_all(self, Keyspace data) except -1:
         """A loop may get any value."""
+        if self.tracks_holds():  # each value is reported when the loop reaches it
+            return 0
         self.listeners.note_fetch_of_all()
         if self.listeners.watched is not None:
             for key in list(self.listeners.watched):

@@ -13,6 +13,9 @@ cdef enum:
     UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
 
 
+cdef object _created = object()  # in `placed`: the container is new, and so is its key
+
+
 cdef inline bint has_lifetimes(object value) except -1:
     """Whether it is a hash whose fields expire. They do so only while it stays at its key."""
     return Py_TYPE(value) != &PyDict_Type and PyDict_Check(value) and hasattr(value, "timetables")
@@ -22,6 +25,23 @@ cdef inline bint is_large_deque(object value) except -1:
     """Whether it is one of our lists, and too long to be copied for each command."""
     cdef int form = form_of(value)
     return (form == FORM_RUN or form == FORM_BLOCKS) and len(value) > sizes.saved_entries_max
+
+
+cdef bint has_tagged_scores(object value) except -1:
+    """Whether it is a sorted set with a score like a Decimal, which would come back as a float."""
+    if form_of(value) == FORM_SCORES:
+        for score in value.scores.values():
+            if is_tagged_scalar(score):
+                return True
+    return False
+
+
+cdef inline list appended(list keys, object key):
+    """Append to a list that is None while it is empty, as it is after most commands."""
+    if keys is None:
+        return [key]
+    keys.append(key)
+    return keys
 
 
 cdef inline bint is_stored_as_is(object value) except -1:
@@ -56,7 +76,20 @@ cdef class StoredContainers:
     cdef bint has_enums  # `fits` has accepted a member of an enum
     cdef dict with_enums  # key -> whether all of its container was visited
     cdef dict unsurveyed  # has the keys whose containers were visited only in part, or not at all
-    cdef public bint surveys  # the level asks for that
+    cdef list lent_keys  # all that the handler has used, until they are searched for a warning
+    cdef readonly set faulty  # keys whose unstorable values have been reported; see `is_faulty`
+
+    # What `_commands.state.undo` asks about. They are set only while a handler's run is checked.
+    cdef dict touched_keys
+    cdef dict first_digests
+    cdef bint has_taken_by_call
+
+    # The store sets these by its level; see `_commands.state.rules`.
+    cdef public bint surveys
+    cdef public bint keeps_values
+    cdef public bint takes_scalars
+    cdef public bint tracks_holds
+
     cdef readonly dict unchecked  # key -> the handlers that fetched it since its last full check
 
     def __cinit__(self):
@@ -64,27 +97,45 @@ cdef class StoredContainers:
         self.with_enums = {}
         self.unsurveyed = {}
         self.unchecked = {}
+        self.faulty = set()
 
     cdef object put(self, Keyspace data, object key, object value):
         """Return what to store for an assignment of `value`, or raise TypeError."""
+        cdef PyObject* old
         cdef int kind = PLAIN if is_common(<PyObject*> value) else nature(value)
         if kind == PLAIN and (is_common(<PyObject*> key) or is_name(key)):
             return value
         if kind == HOLDER and is_name(key):
-            if PyDict_GetItemWithError(data, key) == <PyObject*> value:
+            old = PyDict_GetItemWithError(data, key)
+            if old == <PyObject*> value:
                 self.fetch(key, value)
                 return value
             if has_lifetimes(value):
-                value = dict(value)
+                value = self.without_lifetimes(value)
             is_new = value is not self.taken
             if self.surveys:  # older levels go on counting from the last value
                 self.reset_places()
             if not is_new or self.fits(value, 0, True):
-                self.placed[key] = is_new
+                is_created = is_new and old is NULL and key not in self.fetched
+                self.placed[key] = _created if is_created else is_new
+                if self.faulty and is_new:
+                    self.faulty.discard(key)
                 return value
+        if kind == WRONG and is_name(key) and self.allows_scalar(value):
+            return value
         if kind == WRONG and is_name(key) and is_enum(value) and self.accept_enum():
             return scalar_of(value)
         return self.checker.settle(key, value)
+
+    cdef object without_lifetimes(self, object fields):
+        """A hash for another key. One that the handler has popped stays the object it holds."""
+        if self.tracks_holds and fields is self.taken:
+            fields.persist(fields)
+            return fields
+        return dict(fields)
+
+    cdef inline bint allows_scalar(self, object value) except -1:
+        return self.takes_scalars and is_tagged_scalar(value)
 
     cdef bint accept_enum(self) except -1:
         """Note a member of an enum, and return whether it may be stored as its value."""
@@ -93,15 +144,19 @@ cdef class StoredContainers:
 
     cdef inline int nature_of(self, object value) except -1:
         cdef int kind = nature(value)
+        if kind == WRONG and self.allows_scalar(value):
+            return PLAIN
         return PLAIN if kind == WRONG and is_enum(value) and self.accept_enum() else kind
 
     cdef inline bint allows_key(self, object key) except -1:
+        if self.takes_scalars:
+            return is_tagged_key(key) or (is_tagged_key(plain_key(key)) and self.accept_enum())
         return is_key(key) or (is_key(plain_key(key)) and self.accept_enum())
 
     cdef int take(self, object key, object value) except -1:
         """Record a popped value, which may be stored again under another key."""
         self.fetch(key, value)
-        self.taken = value
+        self.taken = None if is_tagged_scalar(value) else value
         return 0
 
     cdef int fetch(self, object key, object value) except -1:
@@ -109,10 +164,24 @@ cdef class StoredContainers:
         if is_fixed(<PyObject*> value) or key in self.fetched or key in self.placed:
             return 0
         if nature(value) == HOLDER:  # older releases may have stored other values
+            self.is_faulty(key, value)  # if it has been mended, a new mistake is reported again
             self.fetched[key] = None if is_large_deque(value) else self.kept(inside(value))
             if Py_TYPE(value) == &PyDict_Type or Py_TYPE(value) == &PyList_Type:
                 self.lengths[key] = len(value)
         return 0
+
+    cdef inline bint is_faulty(self, object key, object value) except -1:
+        """Whether a key still has the unstorable value that was reported. If not, forget the key.
+
+        Later writes to such a key are not to blame, and succeed. All nodes agree on that although
+        `faulty` is in no snapshot, because none can be written until the value is gone.
+        """
+        if not self.faulty or key not in self.faulty:
+            return False
+        if is_packed(<PyObject*> value) or storable_with_enums(value):
+            self.faulty.remove(key)
+            return False
+        return True
 
     cdef bint has_grown(self, Keyspace data, object key, Py_ssize_t size) except -1:
         """Whether a fetched dict or list has more new entries than `chosen` would find."""
@@ -175,6 +244,8 @@ cdef class StoredContainers:
             return False
         if size > sizes.saved_entries_max or depth >= LEVELS or size > limit_at(depth):
             self.is_partial = True
+        if held is not value and not is_large and has_tagged_scores(value):
+            return False
         if not is_large:
             kind = self.nature_in(held)
             if kind != HOLDER:
@@ -247,7 +318,7 @@ cdef class StoredContainers:
     cdef int end(self, Keyspace data, object result, object error) except -1:
         """Check the stored and fetched containers after the handler has returned or raised.
 
-        If one cannot be stored, restore the old value and raise TypeError.
+        If one cannot be stored, the checker undoes what it can, and this raises TypeError.
         """
         cdef list wrong = None, shared = None
         cdef int found
@@ -258,18 +329,18 @@ cdef class StoredContainers:
         for key, is_new in self.placed.items():
             found = self.classify(data, key, True, is_new)
             if found == WRONG:
-                wrong = [key] if wrong is None else [*wrong, key]
+                wrong = appended(wrong, key)
             elif found == HOLDER:
-                shared = [key] if shared is None else [*shared, key]
+                shared = appended(shared, key)
         for key in self.fetched:
             found = PLAIN if key in self.placed else self.classify(data, key, False, False)
             if found == WRONG:
-                wrong = [key] if wrong is None else [*wrong, key]
+                wrong = appended(wrong, key)
             elif found == HOLDER:
-                shared = [key] if shared is None else [*shared, key]
+                shared = appended(shared, key)
         try:
             if wrong is not None:
-                self.checker.mend(data, wrong, self.fetched, self)
+                self.checker.refuse(wrong, self.fetched)
         except TypeError:
             if not self.surveys:  # older levels stop here
                 raise
@@ -284,6 +355,7 @@ cdef class StoredContainers:
         cdef PyObject* value
         if shared is None and not self.unsurveyed:
             return 0
+        self.lent_keys = [*self.placed, *self.fetched]
         # Backups and the variables in a traceback would distort the counts of references.
         PyDict_Clear(self.fetched)
         if error is not None:
@@ -294,7 +366,7 @@ cdef class StoredContainers:
             if kind_of(value) == &PyTuple_Type or (
                 key in self.placed and is_held_elsewhere(value, 1, ignored_ids)
             ):
-                data[key] = copied(data[key], self.checker.copy)
+                data[key] = copy_shared(data, data[key], self.checker.copy)
             else:
                 chooser = None if self.placed.get(key) else self
                 separate(data, key, chooser, ignored_ids, self.checker.copy)
@@ -306,22 +378,42 @@ cdef class StoredContainers:
             raise TypeError(refusal)
         return 0
 
+    cdef int warn_if_stored_twice(self, Keyspace data) except -1:
+        """Warn if the handler has put one list or dict into two places. Call it before any copy.
+
+        In a small record our copy hides that mistake. In a large one it comes a second too late.
+        """
+        cdef Py_ssize_t values_left
+        cdef PyObject* value
+        keys, self.lent_keys = self.lent_keys, None
+        if keys is None or self.checker.has_warned_of_sharing:
+            return 0
+        met_ids = set()
+        for key in dict.fromkeys(keys):
+            value = PyDict_GetItemWithError(data, key)
+            values_left = sizes.record_values_max
+            if value is not NULL and meets_part_again(<object> value, met_ids, 0, &values_left):
+                self.checker.warn_of_sharing(key)
+                break
+        return 0
+
     cdef list temporary_ids(self, object result):
         """An id for each reference that ends with the command."""
         return [<size_t> <void*> result, *map(id, self.words)]
 
     cdef str survey_record(self, Keyspace data, object key, object result):
-        """Check all of a container, now or later. Returns why a part of it was removed, or ""."""
+        """Check all of a container, now or later. Returns why the write has failed, or ""."""
         cdef PyObject* value = PyDict_GetItemWithError(data, key)
         if value == NULL or nature(<object> value) != HOLDER:  # a packed value needs no check
             return ""
         cdef Survey found = survey(<object> value, sizes.record_values_max, sizes.record_length_max)
         reason = ""
         if found.has_unstorable and found.values_left >= 0:
-            reason = self.checker.strip_unstorable(key, <object> value)
-        if found.values_left < 0 or (found.has_unstorable and not reason):
+            reason = self.checker.report_unstorable(key, <object> value)
+        cdef bint is_left_unstorable = found.has_unstorable and (self.keeps_values or not reason)
+        if found.values_left < 0 or is_left_unstorable:
             self.check_later(key)
-            return ""
+            return reason
         if found.has_shared:
             separate(data, key, None, self.temporary_ids(result), self.checker.copy)
         if found.has_enums:
@@ -335,6 +427,10 @@ cdef class StoredContainers:
 
     def follow_key(self, old, StoredContainers target not None, new, /):
         """A command has moved a value, perhaps to another database. Its checks go with it."""
+        if old in self.faulty:
+            target.faulty.add(new)
+        if self.tracks_holds and target is self and (old in self.fetched or old in self.placed):
+            self.placed[new] = bool(self.placed.get(old))
         handlers = self.unchecked.pop(old, None)
         if old in self.fetched or old in self.placed or old in self.unsurveyed:
             handlers = {self.checker.handler, *(handlers or ())}
@@ -343,13 +439,48 @@ cdef class StoredContainers:
         if handlers is not None and len(target.unchecked) < UNCHECKED_MAX and is_name(new):
             target.unchecked[new] = handlers
 
+    def follow_element(self, source, target, /):
+        """A command has moved an element to another list, which now needs the source's checks."""
+        if not self.tracks_holds:
+            return
+        if source in self.fetched or source in self.placed:
+            self.fetched.setdefault(target, None)
+        if source in self.unchecked and len(self.unchecked) < UNCHECKED_MAX and is_name(target):
+            self.unchecked.setdefault(target, set()).update(self.unchecked[source])
+
+    def has_created(self, key, /):
+        """Whether the handler has put a new container at a key that did not exist."""
+        return self.placed.get(key) is _created
+
+    cpdef bint is_as_fetched(self, object key, object value) except -1:
+        """Whether a value has the digest that the key's container had when it was fetched."""
+        before = (self.first_digests or {}).get(key, self.touched_keys.get(key))
+        return type(before) is int and <u64> before == in_place_digest(value, self)
+
+    def has_taken_from_others(self, Keyspace data not None, keys, /):
+        """Whether the handler may have moved data to these keys from another one."""
+        for key in self.touched_keys.keys() - set(keys):
+            if not PyDict_Contains(data, key):
+                return True
+            if key in self.fetched and not self.is_as_fetched(key, data.get_unpacked(key)):
+                return True
+        return self.has_taken_by_call
+
+    def forget_change(self, key, /):
+        """A change has been undone, so the error need not say that changes were kept."""
+        if self.has_created(key) or self.touched_keys.get(key) is False:
+            self.touched_keys.pop(key, None)
+
     cdef void exchange(self, StoredContainers other) noexcept:
+        self.faulty, other.faulty = other.faulty, self.faulty
         self.unchecked, other.unchecked = other.unchecked, self.unchecked
 
     cdef int classify(self, Keyspace data, object key, bint is_placed, bint is_new) except -1:
         """WRONG if the value at `key` cannot be stored, or HOLDER if part of it is shared."""
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
         if found == NULL or is_fixed(found) or is_packed(found):
+            return PLAIN
+        if self.keeps_values and nature(<object> found) != HOLDER:  # older levels fail on a bool
             return PLAIN
         self.reset_places()
         self.is_shared = is_placed and refs_of(found) > 1
@@ -381,110 +512,6 @@ cdef class StoredContainers:
         return 0
 
 
-@cython.final
-cdef class WriteHandler:
-    """Wraps a program's write handler.
-
-    `call` replaces its function, because Python calls a bound method faster than an object.
-    """
-
-    cdef object name
-    cdef object run
-    cdef object store
-    cdef object checker
-    cdef KeyTracker tracker
-    cdef Outcome outcome
-    cdef Keyspace data
-    cdef Deadlines deadlines
-    cdef bint has_warned  # of its answer
-
-    def __init__(self, run, store, checker, /):
-        self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
-        self.outcome, self.data, self.deadlines = store.outcome, store.data, store.deadlines
-        self.name = checker.handler
-
-    def call(self, node, words, /):
-        """Run the handler. Raises TypeError if it left a value that cannot be stored."""
-        cdef KeyTracker tracker = self.tracker
-        cdef StoredContainers stored = tracker.stored
-        if tracker.rules().is_in_write_handler:
-            return self.run(node, words)
-        expiring = None
-        if tracker.is_behind:
-            self.store.prepare_for_handler()
-            expiring = self.store
-        stored.words, stored.checker = words, self.checker
-        tracker.notes.begin(self.outcome.is_open, expiring)
-        tracker.name_handler(self.name)
-        cdef Runner outer = tracker.enter(tracker.rules().in_write)
-        try:
-            result = self.run(node, words)
-            if tracker.calls is not None:
-                tracker.calls.check_displaced()
-        except BaseException as error:
-            tracker.leave(outer)
-            if self.end(None, error):
-                self.checker.check_error(error)
-                self.checker.note_kept_changes(error)
-            raise
-        tracker.leave(outer)
-        if self.end(result, None) and isinstance(result, BaseException):
-            self.checker.check_error(result)
-        if not self.has_warned:
-            self.has_warned = warn_of_inner_true(tracker, self.name, result)
-        return result
-
-    cdef inline int end(self, object result, object error) except -1:
-        """Returns whether the handler has changed a key, as far as its outcome tells."""
-        cdef u64 changes = 0
-        cdef StoredContainers stored = self.tracker.stored
-        cdef dict touched = self.tracker.notes.end()
-        cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
-        self.tracker.end_handler()
-        if self.tracker.notes.dropped_expiries is not None:
-            self.check_expiries()
-        if self.tracker.notes.replaced_lists is not None:
-            self.check_replaced_lists()
-        refusal = None
-        try:
-            if stored.placed or stored.fetched or stored.unsurveyed:
-                stored.handler = self.name
-                stored.end(self.data, result, error)
-        except TypeError as unstorable:
-            refusal = unstorable
-            raise
-        finally:
-            PyDict_Clear(stored.placed)
-            PyDict_Clear(stored.fetched)
-            PyDict_Clear(stored.lengths)
-            if stored.unsurveyed:
-                PyDict_Clear(stored.unsurveyed)
-            if stored.with_enums:
-                stored.store_enums(self.data)
-            if touched:
-                changes = changed_keys(touched, stored, self.data, self.deadlines)
-                self.outcome.word += changes
-            stored.words = stored.shared_ids = None
-            if (changes or has_written) and refusal is not None:
-                self.checker.note_kept_changes(refusal)
-        return changes != 0 or has_written
-
-    cdef int check_replaced_lists(self) except -1:
-        """Warn of changes to such lists, and drop them, or their records would count as shared."""
-        for key, (held, elements) in self.tracker.notes.take_replaced_lists().items():
-            if PyDict_GetItemWithError(self.data, key) != <PyObject*> held:
-                self.checker.warn_if_changed(held, elements)
-        return 0
-
-    cdef int check_expiries(self) except -1:
-        """Warn if an assignment has removed a deadline, and the handler has set no new one."""
-        for key in self.tracker.notes.dropped_expiries:
-            if PyDict_Contains(self.data, key) and not self.deadlines.has(key):
-                self.checker.warn_of_dropped_expiry()
-                break
-        return 0
-
-
 cpdef bint storable(value) except -1:
     """Whether a value can be stored, with all that it holds."""
     cdef int kind = nature(value)
@@ -493,15 +520,15 @@ cpdef bint storable(value) except -1:
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def storable_with_enums(value, /, bint surveys=True):
-    """Like `storable`, but the members of str and int enums count as their values.
+    """Like `storable`, but for a handler: it allows tagged scalars, and members of enums.
 
     A log entry must pass the `surveys` of its store, which depends on the level.
     """
     cdef int kind = nature(value)
     if kind != HOLDER:
-        return kind == PLAIN or is_enum(value)
+        return kind == PLAIN or is_enum(value) or is_tagged_scalar(value)
     cdef StoredContainers stored = StoredContainers()
-    stored.takes_enums = True
+    stored.takes_enums = stored.takes_scalars = True
     stored.surveys = surveys
     return stored.fits(value, 0, True)
 

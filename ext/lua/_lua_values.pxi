@@ -1,6 +1,7 @@
 # Converts command replies to Lua values, and script results to replies.
 
 from pyraft_fast._native._raw_text cimport RAW_BYTES_MIN, RAW_DEPTH_MAX, RawText, long_word
+from pyraft_fast._native._scalars cimport is_tagged_scalar
 
 cdef enum:
     PLAIN = 0  # in place of a RESP version: convert plain Python values, not replies
@@ -53,6 +54,8 @@ cdef int push(lua_State* lua, object value, int protocol) except -1:
         push_string(lua, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
     elif kind is str:
         push_text(lua, value)
+    elif kind is int and protocol != PLAIN and is_tagged_scalar(value):
+        push_text(lua, str(value))  # as a client gets it; a Lua number would lose digits
     elif kind is int:
         lua_pushnumber(lua, value)
     elif value is None:

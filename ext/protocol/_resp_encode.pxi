@@ -343,6 +343,8 @@ cdef int put_container(Out* out, object value, int depth) except -1:
         return put_tuple(out, 42, tuple(value), depth)
     if isinstance(value, Decimal):
         return put_text(out, str(value))
+    if is_tagged_scalar(value):
+        return put_text(out, scalar_text(value))
     if hasattr(value, "json") and not isinstance(value, type):
         return put_json(out, value)
     text = f"ERR {maker(out)} returned a {kind.__name__}, which has no RESP form"
@@ -454,9 +456,9 @@ cpdef begin_array(bytearray out, Py_ssize_t count):
 cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     """Append the reply for a value to `out`, in RESP `proto` (2 or 3).
 
-    None becomes nil, True becomes OK, and False becomes 0. str, bytes and Decimal become bulk
-    strings. Lists, sets, dicts, exceptions and the types in `protocol.replies` have their own
-    forms. An object with a `json` attribute is sent as JSON of its public fields.
+    None becomes nil, True becomes OK, and False becomes 0. str, bytes, decimals, dates and UUIDs
+    become bulk strings. Lists, sets, dicts, exceptions and the types in `protocol.replies` have
+    their own forms. An object with a `json` attribute is sent as JSON of its public fields.
 
     A value that is unsupported, fails to encode or is too long becomes an error that names the
     handler, `source.name`. Raises BufferError if a view of `out` exists.

@@ -17,6 +17,8 @@ cdef struct Layouts:
     PyTypeObject* expiring_kind
     PyTypeObject* tree_kind
     PyTypeObject* stream_kind
+    PyTypeObject* uuid_kind
+    Field uuid_int
     Field middle, middle_front, middle_blocks
     Field set_items, ranks, timetables, blocks
     Field entries, groups, last_id, deleted_id, added, free_entries, free_bytes, trail
@@ -54,6 +56,8 @@ def learn_layouts(
     found.expiring_kind = Py_TYPE(expiring_hash)
     found.timetables = locate(expiring_hash, "timetables")
     found.tree_kind = Py_TYPE(tree)
+    found.uuid_kind = <PyTypeObject*> UUID
+    found.uuid_int = locate(UUID(int=1), "int")
 
     found.stream_kind = Py_TYPE(stream)
     found.entries = locate(stream, "entries")

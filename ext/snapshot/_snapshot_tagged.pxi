@@ -43,12 +43,25 @@ cdef int tag_value(PyObject* value, void* context) except -1:
             put_byte(&tagging.writer.value, TAG_LEAF)
             write_leaf(tagging.writer, value)
         return 0
+    scalar = copy_scalar(value)
+    if scalar is not None:
+        return tag_scalar(scalar, tagging)
     if tagging.depth >= TAGGED_NESTING_MAX:
         return 1
     tagging.depth += 1
     cdef int result = tag_container(value, tagging)
     tagging.depth -= 1
     return result
+
+
+cdef int tag_scalar(object scalar, Tagging* tagging) except -1:
+    if not is_tagged_scalar(scalar):
+        return 1
+    if tagging.writer != NULL:
+        tag, text = encode_scalar(scalar)
+        put_byte(&tagging.writer.value, tag)
+        write_leaf(tagging.writer, <PyObject*> text)
+    return 0
 
 
 cdef int tag_container(PyObject* value, Tagging* tagging) except -1:

@@ -40,7 +40,9 @@ cdef int code_of(PyObject* value) except -1:
 
 cdef inline bint is_dict_key(PyObject* value) noexcept:
     cdef PyTypeObject* kind = kind_of(value)
-    return kind == &PyUnicode_Type or kind == &PyBytes_Type or kind == &PyLong_Type
+    if kind == &PyLong_Type:
+        return fits_msgpack(value)
+    return kind == &PyUnicode_Type or kind == &PyBytes_Type
 
 
 cdef inline bint is_leaf(PyObject* value) noexcept:

@@ -20,7 +20,7 @@ LOGIN = {"Authorization": "Basic " + base64.b64encode(f"default:{PASSWORD}".enco
 STATE = "/state.json?machine=people&part=timers"
 ROUTES = (*PAGE, "/livez", "/readyz", "/serving", "/leader", "/metrics", "/status.json")
 PROGRAM = """
-import datetime, os
+import os
 from pydantic import SecretStr
 from pyraft_fast import Machine, Timers, converts, raft, write
 
@@ -73,7 +73,7 @@ def fill(node, key: str) -> None:
 
 @raft.write_handler
 def spoil(node, key: str) -> None:
-    node.data[key][f"{key}1000"]["state"] = datetime.date.min
+    node.data[key][f"{key}1000"]["state"] = {"a set"}
 
 machine = globals()[os.environ.get("RELEASE", "People")]
 node = raft.make_default_node(machines=[machine], handlers=[parse, stamp, fill, spoil])

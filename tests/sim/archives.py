@@ -16,7 +16,7 @@ from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.digests.running_digest import OFF, Track
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.data import log
-from pyraft_fast._tools.data.archive import entries_name, backup_name
+from pyraft_fast._tools.data.archive import backup_name, entries_name
 from pyraft_fast._tools.data.rewind import NEVER, find_moment
 from pyraft_fast._tools.data.timeline import open_history
 from pyraft_fast._tools.replay.player import Player

@@ -245,7 +245,7 @@ ANSWERS: Final[list[Bug]] = [
     bug(
         "dice-of-the-process",
         "random commands draw from the node's own dice, not from the entry's",
-        (f"{_APPLIER}rng", ".seed, stream)", ".seed, stream ^ self.incarnation)"),
+        (f"{_APPLIER}rng", "self._store.databases.seed", "self._system.new_seed()"),
         seeds=10,
     ),
 ]

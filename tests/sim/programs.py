@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import enum
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 from pyraft_fast._commands.handlers.databases import callers_database
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.rules import SEPARATE_PARTS, STORED_ENUMS
+from pyraft_fast._commands.state.rules import HELD_CONTAINERS, SEPARATE_PARTS, STORED_ENUMS
 from pyraft_fast._commands.versions import version
 from pyraft_fast.raft import Key, write_handler
 from pyraft_fast.testing._programs import BuiltIn
@@ -67,6 +69,14 @@ def advance(node: Any, words: Any) -> None:
         node.data["records"]["open"][node.random.randrange(20)] = record
         node.call("restore", "saved", 0, node.call("dump", "records"), "replace")
         node.data["saved"]["last"] = node.call("hget", "records", "open")[0]
+    if node.store.level >= HELD_CONTAINERS:
+        bills = node.data.setdefault("bills", [])
+        bill = {"id": UUID(int=node.random.getrandbits(128)), "sum": Decimal("0.10")}
+        node.call("lpush", "bills", bill)
+        for bill in bills:
+            bill["sum"] += Decimal("0.01")
+            node.call("ltrim", "bills", 0, 9)
+        node.set_ttl("saved", node.now())
 
 
 HANDLERS = (

@@ -16,6 +16,7 @@ from typing import Any
 
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.notifications.channels import Channels
+from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._native import _entry
 from pyraft_fast._server.apply.applier import Applier
@@ -201,6 +202,7 @@ class World:
             changes=SimpleNamespace(tracking=SimpleNamespace(end=id), on_expired={}),
             data={},
             deadlines=None,
+            level=LEVEL,
             outcome=SimpleNamespace(log=[]),
             databases=SimpleNamespace(enter=lambda _: SimpleNamespace(data={}), first_keys={}),
             begin=self.noted("begin"),

@@ -22,14 +22,15 @@ from pyraft_fast._commands.data.records import (
     restore_record,
     stored_value,
 )
-from pyraft_fast._commands.data.strings import shown
+from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._commands.state import codes, rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.state.stream_codes import freeze_head
-from pyraft_fast._commands.types import SortedSet, Stream, TreeNode
+from pyraft_fast._commands.types import ExpiringHash, SortedSet, Stream, TreeNode
 from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value, seal, sealed_pieces, split_typed
@@ -76,6 +77,21 @@ def value_of(code: int, plain: Any, shift_ms: int = 0) -> Value:
     if code == codes.STREAM:
         return STREAM, plain
     raise CommandError("it is of a type that Redis does not have")
+
+
+def _without_tags(code: int, plain: Any) -> tuple[int, Any]:
+    """Give a tagged value the code of its Redis type, so that `value_of` can try its elements.
+
+    A hash is tagged if it holds a single Decimal, for example. Redis can have that as text.
+    """
+    if code != codes.TAGGED or not entry_allows(rules.TAGGED_SCALARS):
+        return code, plain
+    value = codes.thaw(code, plain)
+    if type(value) is ExpiringHash:
+        return codes.EXPIRING_HASH, value.flat()
+    if (kind := collection_kind(value)) is not None:
+        return CODES[kind], value if kind == HASH else list(value)
+    return (codes.PLAIN, value) if is_string(value) else (code, plain)
 
 
 def _expiring_fields(flat: list[Any], shift_ms: int) -> dict[str, str]:
@@ -138,8 +154,9 @@ def rdb_entries(
                     continue
                 if isinstance(plain, (list, dict)) and not plain:
                     raise CommandError("it is empty, and Redis has no empty collections")
-                value = value_of(code, plain, shift_ms)
-                if _has_colliding_names(code, plain):
+                untagged = _without_tags(code, plain)
+                value = value_of(*untagged, shift_ms)
+                if _has_colliding_names(*untagged):
                     raise CommandError("two of its fields or members differ only in type")
                 yield Key(database, str(key), deadline, value, "")
             except CommandError as error:
@@ -196,7 +213,7 @@ def _dump(store: Store, value: object) -> bytes:
     flat = None
     if plain not in ([], {}):  # Redis has no empty collections
         with suppress(CommandError):  # nor nested ones
-            flat = value_of(code, plain, store.shift_ms)
+            flat = value_of(*_without_tags(code, plain), store.shift_ms)
     return dump_record(record, flat)
 
 

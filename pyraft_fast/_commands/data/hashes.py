@@ -1,8 +1,8 @@
 """Hash commands. A hash is a plain dict, so the dicts that handlers store are hashes too.
 
-Fields keep their insertion order, which HRANDFIELD relies on inside writes. Tree nodes are a dict
-subclass and are refused. Removing the last field removes the key. A hash whose fields have
-deadlines is another subclass; see `hash_fields`.
+Fields keep their insertion order, which HRANDFIELD relies on inside writes. As in pyraft, a tree
+counts as a hash too. Removing the last field removes the key. A hash whose fields have deadlines is
+a subclass of dict; see `hash_fields`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import Any, Final
 from pyraft_fast._commands.data import costs, longdouble
 from pyraft_fast._commands.data.picks import pick_key, pick_keys
 from pyraft_fast._commands.data.strings import is_string, shown
+from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import ITERATION, Commands
@@ -33,6 +34,7 @@ from pyraft_fast._commands.words import (
     read_scan,
     syntax_error,
 )
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import PackedHash, StringView
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError, WrongType
@@ -53,7 +55,9 @@ def hash_of(value: object) -> dict[Any, Any]:
         return value
     if value is None:
         return {}
-    if isinstance(value, dict) and not isinstance(value, TreeNode):
+    if isinstance(value, TreeNode) and not entry_allows(rules.DICTS_AS_TREES):
+        raise WrongType
+    if isinstance(value, dict):
         return value
     raise WrongType
 
@@ -248,7 +252,10 @@ def do_hdel(context: Context, words: Words) -> int:
 
 def _number_at(store: Store, words: Words) -> object:
     """The value that HINCRBY adds to, or "0" if it is missing. Does not create the hash."""
-    value = _writable(store, store.edit(words[1], words), words, 2).get(words[2], "0")
+    return _writable(store, store.edit(words[1], words), words, 2).get(words[2], "0")
+
+
+def _as_word(value: object) -> object:
     return shown(value) if is_string(value) else value
 
 
@@ -263,10 +270,12 @@ def _number_at(store: Store, words: Words) -> object:
 )
 def do_hincrby(context: Context, words: Words) -> int:
     amount = integer(words[3])
-    value = integer(_number_at(context.store, words), "hash value is not an integer") + amount
+    old = _number_at(context.store, words)
+    value = integer(_as_word(old), "hash value is not an integer") + amount
     if not is_int64(value):
         raise CommandError("increment or decrement would overflow")
-    _made(context.store, words)[words[2]] = str(value)
+    stored = str(value) if type(old) is str else typed_integer(context.store, old, value)
+    _made(context.store, words)[words[2]] = stored
     context.store.touch(words[1])
     return value
 
@@ -283,9 +292,11 @@ def do_hincrby(context: Context, words: Words) -> int:
 )
 def do_hincrbyfloat(context: Context, words: Words) -> str:
     amount = longdouble.parse(words[3], infinite="value is NaN or Infinity")
-    old = longdouble.parse(_number_at(context.store, words), "hash value is not a float")
-    value = longdouble.show(longdouble.rounded(old + amount))
-    _made(context.store, words)[words[2]] = value
+    old = _number_at(context.store, words)
+    total = longdouble.parse(_as_word(old), "hash value is not a float") + amount
+    value = longdouble.show(longdouble.rounded(total))
+    stored, value = typed_fraction(context.store, old, words[3], value)
+    _made(context.store, words)[words[2]] = stored
     context.store.touch(words[1])
     return value
 

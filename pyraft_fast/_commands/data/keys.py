@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import date, datetime
+from decimal import Decimal
 from typing import Final
+from uuid import UUID
 
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.picks import pick_key
@@ -29,6 +32,7 @@ from pyraft_fast._commands.words import (
     syntax_error,
     text,
 )
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 
@@ -36,6 +40,7 @@ COMMANDS: Final = Commands("generic")
 
 _TRIES: Final = 100  # attempts to draw a key that has not expired
 _EMBSTR_BYTES_MAX: Final = 44
+_TAGGED_KINDS: Final = frozenset({Decimal, date, datetime, UUID})
 _TYPE_NAMES: Final[dict[type, str]] = {
     str: "string", bytes: "string", int: "string", float: "string", RedisList: "list", list: "list",
     TreeNode: "tree", dict: "hash", RedisSet: "set", SortedSet: "zset", Stream: "stream",
@@ -50,6 +55,8 @@ def type_name(value: object) -> str:
 def _name_of(kind: type | None) -> str:
     if kind is None:
         return "none"
+    if kind in _TAGGED_KINDS and entry_allows(rules.TAGGED_SCALARS):
+        return "string"
     for base in kind.__mro__:
         if base in _TYPE_NAMES:
             return _TYPE_NAMES[base]

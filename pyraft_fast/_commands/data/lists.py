@@ -3,6 +3,13 @@
 Removing the last element removes the key. The first push or pop turns a plain list into a
 RedisList, which is fast at both ends. A list that grows long becomes a LongList, which uses less
 memory.
+
+Neither happens to a list that the running handler holds, or its variable would go stale:
+
+    jobs = node.data["jobs"]
+    node.call("lpop", "jobs")    # must shorten `jobs` itself
+
+So every command here also works on a plain list, at the cost that Python has for the same change.
 """
 
 from __future__ import annotations
@@ -50,14 +57,23 @@ def _list(value: Any) -> Any:
 
 
 def _quick(store: Store, key: Key, value: Any) -> Any:
-    """The fetched value of a write, with a plain list converted to a RedisList."""
+    """The fetched value of a write. A plain list becomes a RedisList, unless a handler holds it."""
     if value is None or type(value) is RedisList or type(value) is LongList:
         return value
-    if type(value) is list:
+    if type(value) is list and not store.tracker.holds(value):
         value = RedisList(value)
         store.data.keep(key, value)
         return value
     return _list(value)
+
+
+def _length_after_push(store: Store, key: Key, value: Any) -> int:
+    """Return a list's length, and pack its middle if it has become long."""
+    length = len(value)
+    is_long = type(value) is RedisList and length >= thresholds.long_list_min
+    if is_long and not store.tracker.holds(value):
+        store.data.keep(key, LongList(value))
+    return length
 
 
 def _editable(store: Store, key: Key) -> Any:
@@ -70,8 +86,28 @@ def _made(store: Store, words: Words) -> Any:
     key = words[1]
     value = _quick(store, key, store.edit(key, words, RedisList))
     if value is None:
-        value = store.data[key] = RedisList()
+        value = RedisList()
+        store.data.create(key, value)
     return value
+
+
+def _first(value: Any) -> Any:
+    """Remove and return the first element."""
+    return value.pop(0) if type(value) is list else value.popleft()
+
+
+def pop_left(value: Any, count: int) -> list[object]:
+    """Remove and return up to `count` elements from the front."""
+    if type(value) is not list:
+        return [value.popleft() for _ in range(min(count, len(value)))]
+    elements = value[:count]
+    del value[:count]
+    return elements
+
+
+def pop_right(value: Any, count: int) -> list[object]:
+    """Remove and return up to `count` elements from the end, the last one first."""
+    return [_last(value) for _ in range(min(count, len(value)))]
 
 
 def _last(value: Any) -> Any:
@@ -93,14 +129,13 @@ def do_lpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
     value = _made(store, words)
-    if len(words) == 3:
+    if type(value) is list:
+        value[:0] = reversed(words[2:])
+    elif len(words) == 3:
         value.appendleft(words[2])
     else:
         value.extendleft(words[2:])
-    size = len(value)
-    if size >= thresholds.long_list_min and type(value) is RedisList:
-        store.data.keep(key, LongList(value))
-    return size
+    return _length_after_push(store, key, value)
 
 
 @COMMANDS.write(
@@ -123,10 +158,7 @@ def do_rpush(context: Context, words: Words) -> int:
         value.append(words[2])
     else:
         value.extend(words[2:])
-    size = len(value)
-    if size >= thresholds.long_list_min and type(value) is RedisList:
-        store.data.keep(key, LongList(value))
-    return size
+    return _length_after_push(store, key, value)
 
 
 @COMMANDS.write(
@@ -179,7 +211,7 @@ def do_lpop(context: Context, words: Words) -> object:
     value = _editable(store, key)
     if not value:  # it is empty if a handler removed the last element itself
         return None
-    element = value.popleft()
+    element = _first(value)
     if not value:
         store.delete(key)
     return element
@@ -220,8 +252,7 @@ def _pop_many(store: Store, words: Words, left: bool) -> list[object] | NilArray
     value = _editable(store, words[1])
     if not value:
         return NIL_ARRAY
-    pop = value.popleft if left else value.pop
-    elements = [pop() for _ in range(min(count, len(value)))]
+    elements = pop_left(value, count) if left else pop_right(value, count)
     if not value:
         store.delete(words[1])
     return elements
@@ -373,7 +404,11 @@ def do_ltrim(context: Context, words: Words) -> bool:
     size = len(value)
     start, stop = clip(start, end, size)
     if start >= stop:
+        if store.tracker.holds(value):
+            value.clear()
         store.delete(key)
+    elif type(value) is list:
+        del value[stop:], value[:start]
     elif type(value) is LongList or type(value) is PackedList:
         value.keep(start, stop)
     elif stop - start > size // 2:
@@ -449,15 +484,20 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
         return None
     taker = _quick(store, target, store.find_for_write(target))
     store.touch(source)  # rotating a list may leave it equal
-    element = giver.popleft() if from_left else _last(giver)
+    element = _first(giver) if from_left else _last(giver)
     if not takes_raw and type(element) is RawText:
         element = str(element)
     if taker is None:
-        taker = store.data[target] = RedisList()
-    if to_left:
-        taker.appendleft(element)
-    else:
+        taker = RedisList()
+        store.data.create(target, taker)
+    if not to_left:
         taker.append(element)
+    elif type(taker) is list:
+        taker.insert(0, element)
+    else:
+        taker.appendleft(element)
+    if type(element) is not str:
+        store.tracker.stored.follow_element(source, target)
     if not giver:
         store.delete(source)
     return element

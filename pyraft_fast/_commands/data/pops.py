@@ -13,6 +13,7 @@ from typing import Any, Final
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.blocking import Wait, elements, taking, timeout_of
 from pyraft_fast._commands.data import lists
+from pyraft_fast._commands.data.lists import pop_left, pop_right
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state.store import Context, Key, Store
@@ -26,14 +27,6 @@ COMMANDS: Final = Commands("list")
 Pop = Callable[[Any, int], list[Any]]  # pop(value, count) returns the removed elements
 
 
-def _from_left(value: RedisList, count: int) -> list[object]:
-    return [value.popleft() for _ in range(min(count, len(value)))]
-
-
-def _from_right(value: RedisList, count: int) -> list[object]:
-    return [value.pop() for _ in range(min(count, len(value)))]
-
-
 def _lowest(value: SortedSet, count: int) -> list[list[object]]:
     return [list(value.pop_at(0)) for _ in range(min(count, len(value)))]
 
@@ -42,7 +35,7 @@ def _highest(value: SortedSet, count: int) -> list[list[object]]:
     return [list(value.pop_at(-1)) for _ in range(min(count, len(value)))]
 
 
-ENDS: Final[dict[str, Pop]] = {"LEFT": _from_left, "RIGHT": _from_right}
+ENDS: Final[dict[str, Pop]] = {"LEFT": pop_left, "RIGHT": pop_right}
 SCORES: Final[dict[str, Pop]] = {"MIN": _lowest, "MAX": _highest}
 LISTS: Final[tuple[type, ...]] = (RedisList, list)
 ZSETS: Final[tuple[type, ...]] = (SortedSet,)
@@ -58,7 +51,7 @@ def _pop_first(
             continue
         if not isinstance(value, kind):
             raise WrongType
-        if type(value) is list:  # stored by a handler, and slow to pop from the left
+        if type(value) is list and not store.tracker.holds(value):  # slow to pop from the left
             value = RedisList(value)
             store.data.keep(key, value)
         if value:
@@ -153,7 +146,7 @@ def _pop_or_wait(context: Context, words: Words, kind: tuple[type, ...], pop: Po
     events=events.popped("lpop"),
 )
 def do_blpop(context: Context, words: Words) -> list[object] | Wait:
-    found = _pop_or_wait(context, words, LISTS, _from_left)
+    found = _pop_or_wait(context, words, LISTS, pop_left)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
 
@@ -171,7 +164,7 @@ def do_blpop(context: Context, words: Words) -> list[object] | Wait:
     events=events.popped("rpop"),
 )
 def do_brpop(context: Context, words: Words) -> list[object] | Wait:
-    found = _pop_or_wait(context, words, LISTS, _from_right)
+    found = _pop_or_wait(context, words, LISTS, pop_right)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
 

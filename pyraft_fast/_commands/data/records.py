@@ -19,7 +19,7 @@ from pyraft_fast._commands.state.unstorable import parts
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, Stream
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast._native._keyspace import storable
+from pyraft_fast._native._keyspace import storable_with_enums
 from pyraft_fast._rdb.hashes import END_MS_MAX
 from pyraft_fast._rdb.payload import TYPED_MARK, seal, split_typed
 from pyraft_fast._rdb.values import HASH, LIST, SET, STRING, Value
@@ -117,7 +117,7 @@ def _is_valid(record: Record) -> bool:
         return False
     if any(type(end_ms) is not int for end_ms in record.ends_ms.values()):
         return False
-    return not _has_times(record.value) and storable(record.value)
+    return not _has_times(record.value) and storable_with_enums(record.value, False)
 
 
 def _has_times(value: object) -> bool:

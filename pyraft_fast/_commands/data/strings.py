@@ -1,6 +1,6 @@
 """String commands. A string is a `str`, and integers are stored as their digits, as in Redis.
 
-Values that handlers stored as int, float, bool or bytes count as strings too. Lengths and offsets
+The numbers, bytes, dates and UUIDs that handlers store count as strings too. Lengths and offsets
 are in bytes. A command that fails changes nothing.
 """
 
@@ -11,10 +11,12 @@ from typing import Any, Final
 
 from pyraft_fast._commands.data import longdouble
 from pyraft_fast._commands.data.expiry import TIME_UNITS, deadline_of
+from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
 from pyraft_fast._commands.noop import missing, nothing, present
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_old, of_old_and_new
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.syntax import PAIRS, Keys
 from pyraft_fast._commands.words import (
@@ -34,6 +36,7 @@ from pyraft_fast._commands.words import (
 from pyraft_fast._limits import BULK_BYTES_MAX
 from pyraft_fast._native._keyspace import StringView, enum_value, raw_string
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
 from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, WrongType
 
@@ -58,12 +61,14 @@ def shown(value: Any) -> str:
         return str(scalar)
     if isinstance(value, (str, RawText)):
         return str(value)
+    if is_tagged_scalar(value):
+        return scalar_text(value)
     raise WrongType
 
 
 def is_string(value: object) -> bool:
     """Whether the value counts as a string."""
-    return isinstance(value, (str, int, float, bytes, RawText))
+    return isinstance(value, (str, int, float, bytes, RawText)) or is_tagged_scalar(value)
 
 
 def _old(store: Store, key: Key) -> str | None:
@@ -652,6 +657,8 @@ def do_incr(context: Context, words: Words) -> int:
     if old is None:
         store.data[key] = "1"
         return 1
+    if type(old) is not str and store.level >= rules.TYPED_NUMBERS:
+        return _add(store, key, 1)
     value = integer(old if type(old) is str else shown(store.data.live(key))) + 1
     if not is_int64(value):
         raise CommandError("increment or decrement would overflow")
@@ -699,11 +706,11 @@ def do_decrby(context: Context, words: Words) -> int:
 
 
 def _add(store: Store, key: Key, amount: int) -> int:
-    old = _old(store, key)
-    value = amount + (0 if old is None else integer(old, NOT_INTEGER))
+    old = store.find_for_write(key)
+    value = amount + (0 if old is None else integer(shown(old), NOT_INTEGER))
     if not is_int64(value):
         raise CommandError("increment or decrement would overflow")
-    store.data.keep(key, str(value))
+    store.data.keep(key, str(value) if type(old) is str else typed_integer(store, old, value))
     return value
 
 
@@ -719,7 +726,8 @@ def _add(store: Store, key: Key, amount: int) -> int:
 def do_incrbyfloat(context: Context, words: Words) -> str:
     store = context.store
     key = words[1]
-    old = _old(store, key)
-    value = longdouble.add("0" if old is None else old, words[2])
-    store.data.keep(key, value)
+    old = store.find_for_write(key)
+    value = longdouble.add("0" if old is None else shown(old), words[2])
+    stored, value = typed_fraction(store, old, words[2], value)
+    store.data.keep(key, stored)
     return value

@@ -1,6 +1,6 @@
 """The tree commands of pyraft: nodes with attributes under slash separated paths.
 
-The first name of a path is a key that holds a TreeNode; deeper names are entries of their
+The first name of a path is a key that holds a TreeNode or a dict; deeper names are entries of their
 parent. An entry that is a dict is a child node, any other entry is an attribute. The root, an
 empty path or "/", stands for all keys that hold tree nodes and has no attributes itself.
 
@@ -13,10 +13,13 @@ import json
 from typing import Any, Final, NoReturn
 
 from pyraft_fast._commands.spec import Commands, not_in_groups
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import TreeNode
 from pyraft_fast._commands.words import Words, arity_error, is_int64, raw, text
 from pyraft_fast._limits import NESTING_MAX
+from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("tree")
@@ -40,7 +43,9 @@ def _top(store: Store, name: str, write: bool) -> Any:
     value = store.find_for_write(name) if write else store.find(name)
     if value is None:
         raise CommandError(NO_NODE)
-    if not isinstance(value, TreeNode):
+    # pyraft has plain dicts for both hashes and trees, so imported data do not say which is meant.
+    is_dict = type(value) is dict and entry_allows(rules.DICTS_AS_TREES)
+    if not (is_dict or isinstance(value, TreeNode)):
         raise WrongType
     return value
 
@@ -124,7 +129,7 @@ def do_tget(context: Context, words: Words) -> str:
     if len(words) == 2:
         attributes = {k: v for k, v in entries.items() if not isinstance(v, dict)}
         return json.dumps(attributes, default=str)
-    value = entries.get(words[2])
+    value = decode_raw(entries.get(words[2]))
     if words[2] not in entries or isinstance(value, dict):
         raise CommandError(NO_ATTRIBUTE)
     return value if isinstance(value, str) else json.dumps(value, default=str)

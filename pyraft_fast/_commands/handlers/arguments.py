@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.words import Words, arity_error, integer, number, raw, text
 from pyraft_fast._native._resp import float_digits
+from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
 from pyraft_fast.errors import CommandError
 
 # Converting the ten characters 1e99999999 to an int would hold up every node for minutes.
@@ -34,6 +35,8 @@ def word_of(value: object) -> str:
         return str(value)
     if isinstance(value, int) and not isinstance(value, bool):
         return int.__repr__(value)
+    if is_tagged_scalar(value):
+        return scalar_text(value)
     raise CommandError(
         f"{value!r:.40} cannot be an argument of a command: pass a str, bytes or a number"
     )

@@ -1,12 +1,12 @@
-"""Keeps a list or dict that a handler holds in step with its calls.
+"""Notices when a command takes a container out of the data while a handler holds it.
 
     jobs = node.data["jobs"]
-    node.call("rpush", "jobs", "b")  # stores a deque in place of the list
-    jobs.pop(0)                      # must still change what is stored
+    node.call("lpop", "jobs")    # takes the last element, so the key is removed
+    jobs.append("b")             # changes a list that is no longer stored
 
-So after such a command, the list gets the new elements and takes its place again. That cannot be
-done for a list that has become empty or very long, or for a hash whose fields now expire. A handler
-that goes on to change one of those fails, because its change would be lost.
+That happens to a list or hash that becomes empty, and to a dict when one of its fields gets the
+first deadline. A handler that goes on to change such a container fails, because that change is
+lost. All other commands change a held container in place.
 """
 
 from __future__ import annotations
@@ -31,6 +31,9 @@ class HeldContainer:
         held, stored = self._value, self._data.live(self._key)
         if stored is held or held is None or isinstance(held, (str, bytes)):
             return True
+
+        # Before `rules.HELD_CONTAINERS`, a push or pop replaces a list with a deque. The list then
+        # gets the new elements, and takes its place again if it is short.
         if type(held) is list:
             held[:] = stored or ()
             if 0 < len(held) <= thresholds.plain_list_max:

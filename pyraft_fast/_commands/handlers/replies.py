@@ -17,10 +17,11 @@ from pyraft_fast._commands.words import text
 from pyraft_fast._limits import NESTING_MAX, REPLY_BYTES_MAX
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._resp import ReplyParser, encode
+from pyraft_fast._native._scalars import is_tagged_scalar
 from pyraft_fast.errors import CommandError, RaftException
 
 NO_RECORDS: Final = -1
-_CONTAINERS: Final[tuple[type, ...]] = (dict, list, tuple, RedisList, RedisSet, SortedSet, Stream)
+CONTAINERS: Final[tuple[type, ...]] = (dict, list, tuple, RedisList, RedisSet, SortedSet, Stream)
 _RECORD_DEPTHS: Final = {
     **dict.fromkeys(["lindex", "lmove", "blmove", "rpoplpush", "brpoplpush", "hget"], 0),
     **dict.fromkeys(["lrange", "blpop", "brpop"], 1),
@@ -47,7 +48,7 @@ def plain_reply(reply: object, record_depth: int, depth: int = 0) -> object:
     """A built-in command's reply as plain data, which share nothing with what is stored."""
     if is_scalar(reply):
         return reply
-    if depth == record_depth and isinstance(reply, _CONTAINERS):
+    if depth == record_depth and (isinstance(reply, CONTAINERS) or is_tagged_scalar(reply)):
         return copied(reply)
     if isinstance(reply, list):
         if depth > NESTING_MAX:

@@ -244,6 +244,7 @@ class ScriptCommand:
         self.has_one_key = spec.data_keys == ONE_KEY and spec.find_keys is None
         self.has_only_keys = spec.data_keys == Keys(1, -1, 1) and spec.find_keys is None
         self.may_create: bool = self.changes_data and spec.name not in ("del", "unlink")
+        self.may_remove: bool = self.is_write and "delete" in spec.key_flags
         self.may_convert: bool = self.is_write and spec.group in ("list", "hash")
         self.lists_keys = spec.keyspace in ("list", "page")
         self.moves_keys = spec.name in ("rename", "renamenx", "move", "copy", "swapdb")

@@ -1,8 +1,8 @@
 """Converts stored values to plain msgpack data and back, so a snapshot restores the same state.
 
 A value becomes (type code, plain value). Plain means None, bool, int, float, str, bytes, and lists
-and dicts of those. Anything else that a handler stored, such as a tuple, a RedisSet inside a dict
-or a deeply nested value, is written as a flat list of tags, counts and leaves. Order is preserved
+and dicts of those. Anything else that a handler stored, such as a tuple, a Decimal or a deeply
+nested value, is written as a flat list of tags, counts and leaves. Order is preserved
 wherever it can affect a result.
 
 A built-in `set` is refused, because its order differs between processes. A member of a str or int
@@ -37,6 +37,7 @@ from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup, Deliver
 from pyraft_fast._native._entry import Packed, unpacked
 from pyraft_fast._native._keyspace import enum_value
 from pyraft_fast._native._raw_text import RawText, decode_raw, make_raw
+from pyraft_fast._native._scalars import decode_scalar, encode_scalar, is_tagged_scalar
 from pyraft_fast._native._snapshot import learn_layouts
 from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, StorageError
@@ -63,7 +64,7 @@ _LEAVES: Final = frozenset({type(None), bool, int, float, str, RawText, bytes})
 _KEYS: Final = frozenset({int, str, bytes})  # the dict keys that the codec accepts
 _NESTING_MAX: Final = 100
 _PLAIN_NESTING_MAX: Final = 20  # below limits.NESTING_MAX, since files add levels of their own
-# Tags inside TAGGED values
+# Tags inside TAGGED values. Those of `_scalars` follow.
 _LEAF, _PLAIN_LIST, _TUPLE, _RAFT_LIST, _DICT, _TREE, _SET, _ZSET, _STREAM, _EXPIRING = range(10)
 
 with suppress(LookupError):  # snapshots then `freeze` these types, which takes more memory
@@ -85,7 +86,7 @@ def is_plain(value: Any, depth: int = 0) -> bool:
     """Whether `value` survives a round trip through msgpack. An enum comes back as its value."""
     kind = type(value)
     if kind in _LEAVES:
-        return True
+        return kind is not int or not is_tagged_scalar(value)
     if kind is not list and kind is not dict:
         return enum_value(value) is not None
     if depth >= _PLAIN_NESTING_MAX:
@@ -93,9 +94,13 @@ def is_plain(value: Any, depth: int = 0) -> bool:
     if kind is list:
         return all(type(item) is str or is_plain(item, depth + 1) for item in value)
     return all(
-        (type(key) in _KEYS or enum_value(key) is not None) and is_plain(item, depth + 1)
+        (type(key) is str or _is_plain_key(key)) and is_plain(item, depth + 1)
         for key, item in value.items()
     )
+
+
+def _is_plain_key(key: object) -> bool:
+    return is_plain(key) if type(key) in _KEYS else enum_value(key) is not None
 
 
 def freeze(value: Any) -> tuple[int, Any]:
@@ -276,6 +281,9 @@ def _tree(entries: dict[str, object]) -> TreeNode:
 def _tag(value: Any, out: list[Any], depth: int = 0) -> list[Any]:
     """Append `value` to `out`: a tag and a leaf, or a tag, a count and that many parts."""
     kind = type(value)
+    if is_tagged_scalar(value):
+        out += encode_scalar(value)
+        return out
     if kind in _LEAVES or enum_value(value) is not None:
         out += (_LEAF, value)
         return out
@@ -338,7 +346,9 @@ def _untag(parts: Iterator[Any]) -> Any:
                 return mapping([(_untag(parts), _untag(parts)) for _ in range(payload)])
     except StopIteration:
         raise ValueError("it is truncated") from None
-    raise ValueError(f"unknown tag {tag!r}")
+    if type(payload) is not str:
+        raise ValueError(f"unknown tag {tag!r}")
+    return decode_scalar(tag, payload)
 
 
 def _untag_whole(flat: list[Any]) -> Any:

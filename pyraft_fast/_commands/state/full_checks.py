@@ -18,7 +18,8 @@ from typing import Final
 from pyraft_fast._commands.state.copies import copy_other
 from pyraft_fast._commands.state.handler_warnings import SHARED_PART, HandlerWarnings
 from pyraft_fast._commands.state.interfaces import Database, Key
-from pyraft_fast._commands.state.unstorable import SHOWN_MAX, snapshot_fault, strip
+from pyraft_fast._commands.state.pruning import prune_value, with_texts
+from pyraft_fast._commands.state.unstorable import SHOWN_MAX, snapshot_fault
 from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import (
     FullCheck,
@@ -79,7 +80,7 @@ class FullChecks:
         self._outcome.add_check(f"{FULL_CHECK} of {name}{suspects}", mix(digest(key), check.digest))
         cost = KEY_COST + min(check.values, VALUES_MAX)
         fault = ""
-        if check.has_unstorable:
+        if check.has_unstorable or (store.number, key) in self.faults:  # it may have given up early
             cost *= FAULT_COST
             fault = snapshot_fault(store.data.get_unpacked(key))
         elif check.values > VALUES_MAX:
@@ -88,10 +89,16 @@ class FullChecks:
         if separates and separate_shared(store.data, key, copy_other):
             self._warnings.warn(handlers[0] if len(handlers) == 1 else None, SHARED_PART, name)
         self.cost += cost
-        self._note_fault((store.number, key), fault and f"{name}: {fault}")
+        self.note_fault(store, key, fault)
         return check.values
 
-    def _note_fault(self, place: tuple[int | str, Key], fault: str) -> None:
+    def note_fault(self, store: Database, key: Key, fault: str) -> None:
+        """Record what makes snapshots of a key fail, for `status`. With "", nothing does."""
+        if fault and store.tracker.stored.keeps_values:
+            store.tracker.stored.faulty.add(key)
+
+        place = store.number, key
+        fault = fault and f"{name_of(store, key)}: {fault}"
         known = self.faults.pop(place, None)
         if fault and len(self.faults) < FAULTS_MAX:
             self.faults[place] = fault
@@ -113,9 +120,18 @@ class FullChecks:
         is_storable = partial(storable_with_enums, surveys=store.tracker.stored.surveys)
         for key, value in list(dict.items(store.data)):  # packed values can all be stored
             if fault := snapshot_fault(value):
-                strip(value, is_storable, 0, ())
+                prune_value(value, is_storable, 0, ())
                 name = name_of(store, key)
                 logger.error("%s: %s; it was removed to allow a snapshot", name, fault)
                 self.faults.pop((store.number, key), None)
                 keys.append(key)
         return keys
+
+    def replace_with_texts(self, store: Database) -> None:
+        """Replace the values that make snapshots fail with their text; see `pruning`."""
+        for key, value in list(dict.items(store.data)):
+            if fault := snapshot_fault(value):
+                store.data.keep(key, with_texts(value))
+                name = name_of(store, key)
+                logger.error("%s: %s; it was replaced with its text to allow a repair", name, fault)
+                self.faults.pop((store.number, key), None)

@@ -28,9 +28,10 @@ KEPT_CHANGES: Final = (
     "raised {0} after it had changed data, and those changes were kept. Check first and then "
     "change, or return the error instead of raising it if the changes are meant to stay"
 )
-STRIPPED_VALUE: Final = (
-    "put a value that cannot be stored deep into a list or dict. Only that value was removed, so "
-    "check what is left around it: {0}"
+STORED_TWICE: Final = (
+    "put one list or dict into two places, one of them in {0}. The node has copied it, but in a "
+    "large container that copy comes too late, and a change reaches both places. Store "
+    "copy.deepcopy(part) instead"
 )
 SHARED_PART: Final = (
     "has used {0}, in which a list or dict was also held elsewhere. It is a copy now, but a change "

@@ -21,6 +21,7 @@ from typing import Any, Final
 from pyraft_fast._native._rng import Generator
 
 _MASK: Final = 2**64 - 1
+_NO_SEED: Final = bytes(32)
 
 
 class SeededRandom(random.Random):
@@ -45,6 +46,15 @@ class SeededRandom(random.Random):
         self._source.start(seed, stream)
         self._has_cluster_seed = bool(seed)
         self.gauss_next = None
+
+    def start_at(self, seed: bytes, major: int, minor: int) -> None:
+        """Begin the sequence of a pair of counters, such as an entry's index and a place in it.
+
+        They are mixed in one after the other. Packed into one integer, they would overlap once
+        either had outgrown its bits, and two commands would draw the same ids.
+        """
+        self.start(seed or _NO_SEED, major)
+        self._source.branch(minor)
 
     def seed(self, a: object = None, version: int = 2) -> None:
         """Start over from a number, text or bytes. With None, the numbers simply go on."""

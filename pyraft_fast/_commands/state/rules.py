@@ -77,3 +77,14 @@ INDEXED_SCANS: Final = 9  # a script's SCAN pages through the live keys instead 
 FLUSHED_TABLES: Final = 9  # a machine's dict that was cleared is emptied at once, not item by item
 VACATED_SLOTS: Final = 9  # Schedule forgets the time of a job that is moved or cancelled
 HELD_LONG_LISTS: Final = 9  # a list that a handler has got as a deque stays one until it returns
+
+# Level 10, release 0.10
+KEPT_VALUES: Final = 10  # a value that cannot be stored is undone or kept, and never deleted
+TAGGED_SCALARS: Final = 10  # handlers can store decimals, dates, UUIDs and long integers
+HELD_CONTAINERS: Final = 10  # commands change a held list in place; checks follow what they move
+LIVE_ITERATORS: Final = 10  # a loop over a deque or a set follows the changes to it
+TYPED_NUMBERS: Final = 10  # INCR, HINCRBY and the like keep the type of a handler's number
+RECORD_ARGUMENTS: Final = 10  # `node.call` takes a record as an element or as a field's value
+DISTINCT_STREAMS: Final = 10  # no two commands get the same random numbers
+PYRAFT_DEADLINES: Final = 10  # `set_ttl` and `check_ttl` act as in pyraft
+DICTS_AS_TREES: Final = 10  # the commands for hashes and for trees take each other's values

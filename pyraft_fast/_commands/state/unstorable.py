@@ -1,10 +1,12 @@
-"""Describes and removes the parts of a value that cannot be stored."""
+"""Describes the parts of a value that cannot be stored."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from datetime import datetime
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.types import (
     ExpiringHash,
@@ -14,22 +16,30 @@ from pyraft_fast._commands.types import (
     SortedSet,
     TreeNode,
 )
+from pyraft_fast._limits import STORED_INT_DIGITS_MAX
 from pyraft_fast._native._entry import packb
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import storable_with_enums
 from pyraft_fast.errors import CommandError
 
-STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
+STORABLE: Final = (
+    "None, bool, int, float, Decimal, str, bytes, date, datetime, UUID, "
+    "and lists, tuples and dicts of these"
+)
+FORMERLY_STORABLE: Final = (
+    "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
+)
 NESTED_MAX: Final = 100  # levels of containers, as in `_keyspace` and `codes`
 SHOWN_MAX: Final = 128  # characters of a key or path in an error message
 SEQUENCES: Final = (list, tuple, RedisList)
 CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
-STRIPPABLE: Final = CONTAINERS | {LongList, RedisSet}
+PRUNABLE: Final = CONTAINERS | {LongList, RedisSet}
 StorableTest: TypeAlias = Callable[[object], bool]  # the level decides whether enums pass
 
 
 def snapshot_fault(value: object) -> str:
     """Say which part of a container makes snapshots fail, or return "" if none does."""
-    if type(value) in STRIPPABLE and not storable_with_enums(value):
+    if type(value) in PRUNABLE and not storable_with_enums(value):
         try:
             packb(freeze(value)[1])  # older releases accepted more
         except CommandError:
@@ -37,11 +47,15 @@ def snapshot_fault(value: object) -> str:
     return ""
 
 
-def kind_of(value: object) -> str:
+def kind_of(value: Any) -> str:
     """Describe an unstorable value."""
     kind = type(value)
     if kind is int:
+        if abs(value) >= 10**STORED_INT_DIGITS_MAX:
+            return f"an int of more than {STORED_INT_DIGITS_MAX:,} digits"
         return "an int of more than 64 bits"
+    if kind is datetime and entry_allows(rules.TAGGED_SCALARS):
+        return "a datetime whose tzinfo is neither a datetime.timezone nor a named ZoneInfo"
     if kind is str:
         return "a str with a lone surrogate"
     if kind in CONTAINERS:
@@ -82,34 +96,6 @@ def fault_in(value: object, is_storable: StorableTest, place: str = "", depth: i
 
 def fault_of(key: object, value: object, is_storable: StorableTest) -> str:
     """The error message for a value that a handler tried to store."""
-    return f"key {key!r:.{SHOWN_MAX}}: {fault_in(value, is_storable)}; store {STORABLE}"
-
-
-def strip(
-    value: object, is_storable: StorableTest, depth: int, outer: tuple[int, ...] | None
-) -> bool:
-    """Remove the unstorable parts of a container, and return whether the rest is storable.
-
-    `outer` has the ids of the containers around it, unless cycles are to be left alone.
-    """
-    if outer and id(value) in outer:
-        return False
-    if is_storable(value) or depth == NESTED_MAX:
-        return depth < NESTED_MAX
-    outer = None if outer is None else (*outer, id(value))
-    if isinstance(value, dict):
-        for name in list(value):
-            if not (
-                is_storable({name: None}) and strip(value[name], is_storable, depth + 1, outer)
-            ):
-                del value[name]
-    elif isinstance(value, (list, RedisList)):
-        value[:] = [part for part in value if strip(part, is_storable, depth + 1, outer)]
-    elif isinstance(value, tuple):
-        for part in value:
-            strip(part, is_storable, depth + 1, outer)
-    elif isinstance(value, (RedisSet, SortedSet)):
-        for member, part in list(parts(value)):
-            if not (is_storable({member: None}) and is_storable(part)):
-                value.discard(member)
-    return is_storable(value)
+    # RAFT.ONCE stores an error's text, so that of an older level must not change.
+    types = STORABLE if entry_allows(rules.TAGGED_SCALARS) else FORMERLY_STORABLE
+    return f"key {key!r:.{SHOWN_MAX}}: {fault_in(value, is_storable)}; store {types}"

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import MutableMapping
 
 from pyraft_fast._commands.gate import Gate
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import Keyspace
 
 
@@ -37,9 +39,17 @@ class DataView:
         return self.store.wall_ms / 1000
 
     def check_ttl(self, key: str) -> bool:
-        """Whether `key` has no deadline, or one in the future."""
-        self.store.tracker.expire_key(key)
-        return self.store.check_ttl(key)
+        """Whether `key` has no deadline, or one in the future.
+
+        If it has expired, a handler no longer finds it with `in` or `get` after this call.
+        """
+        store = self.store
+        store.tracker.expire_key(key)
+        if store.check_ttl(key):
+            return True
+        if store.level >= rules.PYRAFT_DEADLINES:
+            store.tracker.drop_expired(store, key)
+        return False
 
     def clear_ttl(self, key: str) -> None:
         """Remove the key's deadline. For write handlers."""
@@ -47,6 +57,18 @@ class DataView:
         if not self._deadlines.discard(key):
             self.store.tracker.confirm_no_expiry(key)
 
-    def set_ttl(self, key: str, ts: float) -> None:
-        """Make `key` expire at `ts`, in epoch seconds. For write handlers."""
-        self.store.set_ttl(key, ts)
+    def set_ttl(self, key: str, ts: float) -> bool | None:
+        """Make `key` expire at `ts`, in epoch seconds. For write handlers.
+
+        Returns whether the key exists. If it does not, the deadline lasts only until the handler
+        returns, for `node.data.set(key, value, keep_expiry=True)`. Until a cluster's upgrade to
+        0.10 is complete, the result is None.
+        """
+        store = self.store
+        store.set_ttl(key, ts)
+        if not entry_allows(rules.PYRAFT_DEADLINES):
+            return None
+        if key in self.data:
+            return True
+        store.tracker.review_deadline(key)
+        return False

@@ -8,11 +8,11 @@ Elements added from a built-in set are sorted, so their order does not depend on
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, ClassVar, SupportsIndex
 
 from pyraft_fast._commands.types.sets import in_order
-from pyraft_fast._native._elements import between
+from pyraft_fast._native._elements import ListIterator, between
 
 _get = deque.__getitem__
 _set = deque.__setitem__
@@ -38,6 +38,12 @@ class RedisList(deque):  # type: ignore[type-arg]
         """Prepend the elements of `iterable` one by one, as a deque does."""
         is_set = isinstance(iterable, (set, frozenset))
         super().extendleft(in_order(iterable) if is_set else iterable)
+
+    def __iter__(self) -> Iterator[Any]:
+        return ListIterator(self, deque.__iter__(self), 1)
+
+    def __reversed__(self) -> Iterator[Any]:
+        return ListIterator(self, deque.__reversed__(self), -1)
 
     def __getitem__(self, index: Any) -> Any:
         if not isinstance(index, slice):

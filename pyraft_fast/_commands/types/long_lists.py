@@ -19,6 +19,7 @@ from typing import Any, SupportsIndex
 from pyraft_fast._commands.types.lists import RedisList
 from pyraft_fast._commands.types.sets import in_order
 from pyraft_fast._native._elements import (
+    ListIterator,
     Middle,
     between,
     long_appendleft,
@@ -142,6 +143,7 @@ class LongList(RedisList):
 
     def keep(self, start: int, stop: int) -> None:
         """Keep only `self[start:stop]`. Both are from 0 to the length."""
+        self.middle.changes += 1
         behind = len(self) - stop
         while start:
             if not self.middle.front and self.middle.sizes and self.middle.sizes[0] <= start:
@@ -164,6 +166,7 @@ class LongList(RedisList):
 
     def clear(self) -> None:
         """Remove all elements."""
+        self.middle.changes += 1
         _clear(self)
         self.middle.front.clear()
         self.middle.blocks.clear()
@@ -173,13 +176,15 @@ class LongList(RedisList):
     # The whole list
 
     def __iter__(self) -> Iterator[Any]:
-        return chain(
-            self.middle.front, chain.from_iterable(map(opened, self.middle.blocks)), _iter(self)
-        )
+        middle = self.middle
+        blocks = chain.from_iterable(map(opened, middle.blocks))
+        return ListIterator(self, chain(middle.front, blocks, _iter(self)), 1, middle)
 
     def __reversed__(self) -> Iterator[Any]:
-        middle = (reversed(opened(block)) for block in reversed(self.middle.blocks))
-        return chain(_reversed(self), chain.from_iterable(middle), reversed(self.middle.front))
+        middle = self.middle
+        blocks = chain.from_iterable(reversed(opened(block)) for block in reversed(middle.blocks))
+        quick = chain(_reversed(self), blocks, reversed(middle.front))
+        return ListIterator(self, quick, -1, middle)
 
     def copy(self) -> LongList:
         """A shallow copy. Packed blocks are immutable, so they are shared."""
@@ -321,6 +326,7 @@ class LongList(RedisList):
         if isinstance(index, slice):
             super().__setitem__(index, value)
             return
+        self.middle.changes += 1
         at = self._place(index)
         if at < len(self.middle.front):
             self.middle.front[at] = value
@@ -336,6 +342,7 @@ class LongList(RedisList):
         if isinstance(index, slice):
             super().__delitem__(index)
             return
+        self.middle.changes += 1
         at = self._place(index)
         if at >= self.middle.inner:
             _del(self, at - self.middle.inner)
@@ -351,6 +358,7 @@ class LongList(RedisList):
 
     def insert(self, index: SupportsIndex, value: object) -> None:
         """Insert an element before `index`."""
+        self.middle.changes += 1
         at = index.__index__()
         at = max(at + len(self), 0) if at < 0 else min(at, len(self))
         if at >= self.middle.inner:

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Iterator, MutableSet, Set
 from typing import Any, ClassVar, TypeVar
 
+from pyraft_fast._native._elements import SetIterator
+
 T = TypeVar("T")
 
 
@@ -235,7 +237,7 @@ class RedisSet(MutableSet[Any]):
         return value in self.places
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(self.items)
+        return SetIterator(self.items, self.places)
 
     def __len__(self) -> int:
         return len(self.items)

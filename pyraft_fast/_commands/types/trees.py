@@ -1,4 +1,4 @@
-"""The value type of the tree commands: a dict subclass, so that hash commands can refuse it."""
+"""The value type of the tree commands: a dict subclass, so that TYPE and TLS can tell it apart."""
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@ cimport cython
 from pyraft_fast._commands.envelope cimport inner_name, is_wrapped
 from pyraft_fast._native._ahead cimport warm_entry
 from pyraft_fast._native._entry cimport Header, header
+from pyraft_fast._native._entry_level cimport begin_entry, end_entry
 from pyraft_fast._server.apply.change_set cimport ChangeSet
 from pyraft_fast._server.apply.results cimport Results
 from pyraft_fast._server.apply.sessions cimport Sessions

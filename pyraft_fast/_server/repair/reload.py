@@ -14,6 +14,7 @@ import shlex
 from collections.abc import Callable, Iterable
 from typing import Any, Final, Protocol
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.repairs import nothing_to_accept
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
@@ -167,7 +168,10 @@ class Reload:
         """A repair depends on a snapshot of this node's data, so no value may prevent that."""
         databases = self._host.store.databases
         for store in databases.selectable():
-            databases.full_checks.prune(store)
+            if self._host.store.level >= rules.KEPT_VALUES:
+                databases.full_checks.replace_with_texts(store)
+            else:
+                databases.full_checks.prune(store)
 
     def _say(self, log: Callable[[str], None], text: str) -> None:
         if text != self._said:

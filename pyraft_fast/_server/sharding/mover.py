@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.data.once import SESSIONS
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._commands.state.rules import TAGGED_SCALARS
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._routing import keys_in
@@ -121,7 +122,8 @@ class Transfer:
         """Move the slots. Raises RaftException, and then the attempt has yet to be ended."""
         replica, attempt, move = self._replica, self._attempt, self._attempt.move
         level = await self._links.call(move.target, "level", kind=int)
-        if level < LEVEL_MIN:
+        # An older group cannot read a stored Decimal, or deletes it when a handler next meets it.
+        if level < LEVEL_MIN or level < TAGGED_SCALARS <= self._router.store.level:
             raise CommandError(f"finish the upgrade of group {move.target} with RAFT.UPGRADE")
         await check_target(replica, self._links, move.target)
         if level == self._router.store.level:  # or else an edit might mean something else there

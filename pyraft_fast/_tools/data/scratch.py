@@ -92,6 +92,8 @@ class Scratch:
         if not spec.fits(len(words) - 1):
             raise arity_error(name)
         node = inside(self, self.database)
+        if spec.group == "hash" and node.store.data.kind(words[1]) is TreeNode:
+            return  # it would take the reason for a field
         if name not in TIMED:
             if isinstance(reply := spec.function(node, words), RaftException):
                 raise reply

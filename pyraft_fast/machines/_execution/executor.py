@@ -81,8 +81,7 @@ class MachineExecutor(Executor):
         if self._seeded != self._calls:
             self._seeded = self._calls
             store = self._transaction.store
-            stream = ((store.now_ms << 20) + self._calls % (1 << 20)) % (1 << 64)
-            self._rng.start(store.databases.seed, stream)
+            self._rng.start_at(store.databases.seed, store.now_ms, self._calls)
         return self._rng
 
     # Computing

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
-from datetime import date, datetime, time, timedelta, timezone, tzinfo
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum, Flag
 from typing import Any, Final, cast
@@ -14,17 +13,7 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from pyraft_fast.machines._values.purpose import Purpose
-
-# In place of the "T" in a time without a zone whose `fold` is 1, as `datetime.now()` gives when
-# summer time ends. RFC 3339 allows it, so earlier releases read the same time without its fold.
-FOLDED: Final = "t"
-
-
-class Real:
-    """While time is frozen, freezegun replaces these classes among the globals of every module."""
-
-    datetime = datetime
-    date = date
+from pyraft_fast.protocol._zoned_times import MissingZone, Real, read_zoned, zoned_text
 
 
 def _copy_datetime(value: Any) -> Any:
@@ -83,23 +72,6 @@ def _adds_data(value: Any, base: type) -> bool:
     return any(vars(cls).get("__slots__") for cls in subclasses)
 
 
-@dataclass(frozen=True)
-class MissingZone(tzinfo):
-    """Stands in for a zone that this host lacks, so that a time keeps its instant and that name."""
-
-    key: str = ""
-    offset: timedelta = timedelta(0)
-
-    def utcoffset(self, when: datetime | None) -> timedelta:
-        return self.offset
-
-    def dst(self, when: datetime | None) -> timedelta:
-        return timedelta(0)
-
-    def tzname(self, when: datetime | None) -> str:
-        return self.key
-
-
 def has_named_zone(value: datetime) -> bool:
     """Whether a time has a zone such as Europe/Paris, which is more than a fixed offset."""
     zone = value.tzinfo
@@ -116,7 +88,7 @@ def lower_datetime(value: datetime, purpose: Purpose) -> Any:
     zone = value.tzinfo
     if purpose.has_zones and isinstance(zone, (ZoneInfo, MissingZone)) and zone.key:
         clock = value.replace(tzinfo=None) if purpose.is_legacy else value
-        return f"{clock.isoformat()}[{zone.key} {value.fold}]"
+        return zoned_text(clock, zone.key)
     offset = value.utcoffset()
     if purpose.is_key or not offset or offset.total_seconds() % 60:  # RFC 3339 has whole minutes
         return value.astimezone(timezone.utc)
@@ -124,33 +96,13 @@ def lower_datetime(value: datetime, purpose: Purpose) -> Any:
 
 
 def lift_zoned(text: str, purpose: Purpose) -> datetime:
-    """Read "2026-10-25T02:30:00+01:00[Europe/Paris 1]", where 1 is the `fold`.
-
-    Release 0.6 ignores the offset, and writes none.
-    """
-    clock, _, zone = text[:-1].partition("[")
-    key, _, fold = zone.partition(" ")
+    """Read a time in a named zone. Raises msgspec.ValidationError."""
     try:
-        stored = Real.datetime.fromisoformat(clock)
-        return _in_zone(stored if fold == "0" else stored.replace(fold=int(fold)), key, purpose)
+        return read_zoned(text, needs_zone=purpose.is_text)
     except (ValueError, LookupError, OSError, OverflowError):
         raise msgspec.ValidationError(
             f"{text!r:.100} is not a time in a known time zone; the package tzdata has all names"
         ) from None
-
-
-def _in_zone(stored: datetime, key: str, purpose: Purpose) -> datetime:
-    offset = stored.utcoffset()
-    try:
-        zone = ZoneInfo(key)
-    except LookupError:
-        if offset is None or purpose.is_text:
-            raise
-        return stored.replace(tzinfo=MissingZone(key, offset))
-    local = Real.datetime.combine(stored, stored.time(), zone)  # `replace` is slower
-    if offset is None or local.utcoffset() == offset:
-        return local
-    return stored.astimezone(zone)  # the zone's rules have changed since
 
 
 def lift_folded(value: Any) -> Any:

@@ -17,7 +17,7 @@ class Purpose:
         self.is_strict = "strict" in rules  # types must fit
         self.has_limits = "limits" in rules  # constraints must hold
         self.has_zones = "zones" in rules  # times keep the names of their zones
-        self.has_folds = self.has_zones and "no folds" not in rules  # see `leaves.FOLDED`
+        self.has_folds = self.has_zones and "no folds" not in rules  # see `_zoned_times`
         self.is_key = "key" in rules  # equal values get the same spelling
         self.is_call = "call" in rules  # the data are words of a command
         self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it

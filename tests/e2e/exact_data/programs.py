@@ -1,13 +1,21 @@
 """Generated handlers on nested records, and a node of plain Python that runs them too."""
 
 import runpy
+from datetime import datetime, timezone
+from decimal import Decimal
 from types import SimpleNamespace
+from uuid import UUID
 
 TAG = "{shop}"
 FIELD_COUNTS = (1, 2, 8, 9, 16, 17, 64, 65, 128, 129, 1000)
 LARGE_FIELD_COUNT = 12_000  # too many to be checked at once, or imported in one piece
 SCALARS = (None, True, False, 0, -7, 2**63, 1.5, 2.0, "", "7", "é🙂", b"7", b"\xff\0")
+SCALARS += (Decimal("1.50"), datetime(2027, 1, 2, tzinfo=timezone.utc), UUID(int=7), -(10**30))
 HEAD = '''
+import datetime
+from decimal import Decimal
+from uuid import UUID
+
 from pyraft_fast import raft
 
 def part(record, number):

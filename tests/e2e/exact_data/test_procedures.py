@@ -214,7 +214,10 @@ def test_data_stay_exact(tmp_path, monkeypatch, redis_client, seed, is_long, is_
         for node in restored.nodes:
             run_tool("restore", backup, "-i", node.nid, "--dir", node.folder)
             age(node, random.Random(seed))
-        go_on(restored.start(*PATIENT))
+        with restored.start(*PATIENT).leader().client() as client:
+            # With such an index it does not count as new, so it does not raise its level itself.
+            eventually(lambda: client.execute_command("raft.upgrade"))
+        go_on(restored)
         assert int(restored.leader().info()["raft_commit_index"]) > 2**20
 
         backup = back_up(restored, "restored.backup")

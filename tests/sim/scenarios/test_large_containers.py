@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime
 import enum
 import re
 
@@ -34,7 +33,7 @@ def fill(node, words):
 def put(node, words):
     values = {
         "enum": State.PAID,
-        "date": datetime.date(2026, 1, 2),
+        "set": {"urgent"},
         "cycle": node.data["orders"],
         "nid": node.nid,
         "minority": node.nid == words[-1],
@@ -115,7 +114,7 @@ def test_followers_ask_for_the_check_that_the_leader_does_not_know_of(cluster):
 
 
 def test_a_new_leader_checks_what_the_old_one_has_left(cluster):
-    cluster.client().call("put", 250, "date")
+    cluster.client().call("put", 250, "set")
     cluster.kill(cluster.leader())
     leader = cluster.leader()
     cluster.run_until(lambda: leader.info["values_unstorable"], seconds=3)
@@ -146,7 +145,7 @@ def test_an_enum_is_its_value_on_a_node_that_restarts_before_the_check(cluster):
     cluster.run_until(lambda: restarted.info["digests_agreed_by_all"] >= index)
 
 
-@pytest.mark.parametrize("value", ["date", "cycle"])
+@pytest.mark.parametrize("value", ["set", "cycle"])
 def test_the_advice_about_an_unstorable_value_works(cluster, value, monkeypatch):
     # Checking a cycle takes real time, which would make a snapshot due on a slow host.
     monkeypatch.setattr(ReplayCost, "seconds", lambda self: 0.0)
@@ -166,7 +165,7 @@ def test_the_advice_about_an_unstorable_value_works(cluster, value, monkeypatch)
 @pytest.mark.parametrize("words", [("put", 100, "enum"), ("hdel", "orders", "order:100")])
 def test_overwriting_an_unstorable_value_ends_the_warning(cluster, words):
     leader = cluster.leader()
-    cluster.client().call("put", 100, "date")
+    cluster.client().call("put", 100, "set")
     cluster.run_until(lambda: leader.info["values_unstorable"])
     cluster.client().call(*words)
     cluster.run_until(lambda: not leader.info["values_unstorable"], seconds=12)

@@ -1,8 +1,14 @@
 """`node.random` is the same on all nodes, and repeats nowhere."""
 
+from itertools import product
+
+import pytest
+
 from pyraft_fast import raft, testing
 from pyraft_fast._commands.state.rng import SeededRandom, independent_random
+from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._server.writes.calls import INSIDE_BITS
 from tests.sim.cluster import Cluster
 
 
@@ -48,6 +54,22 @@ def test_the_seed_comes_with_the_level_and_each_leader_renews_it(monkeypatch):
         restart(cluster, cluster.leader())
         assert agreed_seed(cluster) not in (first, b"")
         assert len({cluster.client(node).call("peek") for node in cluster.nodes}) == 3
+
+
+@pytest.mark.parametrize("index", [7, 7_000_000, 2**32 - 1])
+def test_no_two_commands_share_their_numbers_at_any_age_of_the_log(index):
+    with testing.Cluster(nodes=1) as cluster:
+        applier, drawn = cluster.leader.shard.applier, []
+        before, applier.applying = applier.index, True
+        for later in (0, 1, 2**20):
+            applier.index = index + later
+            for place, number in product(range(3), range(11)):
+                applier.position = place | number << INSIDE_BITS
+                drawn.append(applier.rng.getrandbits(64))
+                applier.position = place | PIGGYBACKED
+                drawn.append(applier.rng.getrandbits(64))
+        applier.index, applier.applying = before, False
+    assert len(set(drawn)) == len(drawn)
 
 
 def test_a_draw_is_warned_of_until_the_level_rises(monkeypatch, caplog):

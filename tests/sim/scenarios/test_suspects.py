@@ -81,4 +81,4 @@ def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair() -> None:
         cluster.run(0.1)
         cluster.wait_ready()
         for node in cluster.nodes:
-            assert node.host.store.data["sailings"]["50"] == {"day": 1}
+            assert node.host.store.data["sailings"]["50"] == {"day": 1, "stops": "['a set']"}

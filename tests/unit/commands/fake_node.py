@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import msgpack
@@ -14,6 +16,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import arity_error
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.clients import connection_commands  # noqa: F401  # known on each real node
 from pyraft_fast.errors import RaftException
@@ -141,3 +144,13 @@ def at_level(level: int) -> FakeNode:
     node = FakeNode()
     node.store.agree(Agreement(level))
     return node
+
+
+@contextmanager
+def in_entry(store: Store) -> Iterator[None]:
+    """Within the block, values behave as they do while this store applies a log entry."""
+    begin_entry(store.level)
+    try:
+        yield
+    finally:
+        end_entry()

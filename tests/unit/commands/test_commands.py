@@ -16,7 +16,7 @@ from pyraft_fast._commands.words import glob, integer, number, raw, text
 from pyraft_fast._limits import ARGC_MAX
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, WrongType
-from tests.unit.commands.fake_node import START_MS, FakeNode, shown
+from tests.unit.commands.fake_node import START_MS, FakeNode, in_entry, shown
 
 
 def run(node: FakeNode, line: str) -> Any:
@@ -92,10 +92,10 @@ def test_a_reply_does_not_change_with_the_data(node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("command", ["hgetall", "hset", "hget", "hscan"])
-def test_tree_nodes_are_no_hashes(node: FakeNode, command: str) -> None:
+def test_tree_nodes_are_no_hashes_in_old_logs(node: FakeNode, command: str) -> None:
     node.run("tmk", "t")
     words = {"hset": ["f", "v"], "hget": ["f"], "hscan": ["0"]}.get(command, [])
-    with pytest.raises(WrongType):
+    with pytest.raises(WrongType), in_entry(node.store):
         node.run(command, "t", *words)
 
 

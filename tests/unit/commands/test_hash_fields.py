@@ -236,14 +236,23 @@ def test_handler_that_is_rolled_back_leaves_the_old_deadlines(node: FakeNode) ->
 
 @pytest.mark.parametrize(
     "place",
-    [lambda fields: fields, copy.copy, copy.deepcopy, lambda fields: [fields]],
-    ids=["moved", "copied", "deeply copied", "nested"],
+    [copy.copy, copy.deepcopy, lambda fields: [fields]],
+    ids=["copied", "deeply copied", "nested"],
 )
 def test_hash_that_a_handler_stores_elsewhere_is_a_plain_dict(node: FakeNode, place: Any) -> None:
     """No index would find it there, until a restart built one."""
     handle(node, lambda data: data.__setitem__("g", place(data.pop("h"))))
     stored = node.data["g"]
     assert type(stored[0] if type(stored) is list else stored) is dict
+
+
+def test_hash_that_a_handler_moves_stays_the_held_one_without_deadlines(node: FakeNode) -> None:
+    def move(data: Any) -> None:
+        fields = data["g"] = data.pop("h")
+        fields["new"] = "4"
+
+    handle(node, move)
+    assert run(node, "httl g fields 3 brief dated new") == [-1, -1, -1]
 
 
 def test_handler_sees_no_expired_field_that_its_entry_has_restored(node: FakeNode) -> None:

@@ -12,7 +12,7 @@ from pyraft_fast._commands.data.lists import do_rpush
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.types import LongList, RedisList
-from tests.unit.commands.fake_node import at_level, reloaded
+from tests.unit.commands.fake_node import at_level, in_entry, reloaded
 
 PLACES_MAX = 1 << 17  # as in _keyspace_writing.pxi
 SIZES = [3, 8, 9, 64, 65, 1000, 1024]
@@ -29,7 +29,8 @@ def node():
 
 
 def run(node, body):
-    writing(lambda node, words: body(node.data), node.store, "edit")(node, ["edit"])
+    with in_entry(node.store):
+        writing(lambda node, words: body(node.data), node.store, "edit")(node, ["edit"])
 
 
 def fill(node, make, size):

@@ -176,7 +176,7 @@ LEAVES = (
     | st.floats()
     | st.binary(max_size=4)
     | st.text("aé\u20ac\ud800\udcc3\udca9", max_size=4)
-    | st.just(DAY)
+    | st.sampled_from([DAY, Decimal("1.50"), frozenset()])
 )
 NAMES = LEAVES | st.tuples(LEAVES)
 VALUES = st.recursive(
@@ -199,14 +199,14 @@ VALUES = st.recursive(
 
 @given(VALUES)
 def test_a_storable_value_survives_a_snapshot(value: Any) -> None:
-    if _keyspace.storable(value):
+    if _keyspace.storable_with_enums(value):
         assert _keyspace.digest(reloaded(value)) == _keyspace.digest(value)
         assert type(reloaded(value)) is type(value)
 
 
 @given(VALUES)
 def test_a_refused_value_would_not_survive_a_snapshot(value: Any) -> None:
-    if not _keyspace.storable(value):
+    if not _keyspace.storable_with_enums(value):
         try:
             after = reloaded(value)
         except CommandError:
@@ -222,7 +222,7 @@ def full_digest(value: Any) -> int:
 
 @given(VALUES)
 def test_a_snapshot_does_not_change_the_digest_of_a_full_check(value: Any) -> None:
-    if _keyspace.storable(value):
+    if _keyspace.storable_with_enums(value):
         value = [value, {Color.RED: (Size.LARGE, "\udcc3\udca9")}]
         assert full_digest(reloaded(value)) == full_digest(value) != full_digest(value[:1])
 

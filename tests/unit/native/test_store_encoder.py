@@ -8,9 +8,12 @@ import re
 import sys
 from collections.abc import Callable
 from contextlib import closing
+from datetime import datetime, timezone
+from decimal import Decimal
 from pathlib import Path
 from random import Random
 from typing import Any
+from uuid import UUID
 
 import pytest
 from hypothesis import given, settings
@@ -149,10 +152,12 @@ def test_unusual_values_are_left_to_freeze() -> None:
     for bad in ({1}, RedisList([RedisList]), nested(101, lambda item: [item])):
         with pytest.raises(CommandError, match="cannot be stored"):
             encoded(bad, 0, fallback)
+    with pytest.raises(SnapshotError, match=r"^key 'key' cannot be put into a snapshot"):
+        encoded([10**4000], 0, fallback)
 
 
 def test_a_leaf_that_cannot_be_encoded_names_its_key() -> None:
-    for leaf in (2**64, "\ud800", "\ud800" * 70_000):
+    for leaf in ("\ud800", "\ud800" * 70_000):
         with pytest.raises(SnapshotError, match=r"^key 'key' cannot be put into a snapshot"):
             encoded(RedisList([leaf]))
 
@@ -181,6 +186,11 @@ def groups_of(words: list[str], make: Callable[[list[str]], Any]) -> dict[str, A
     return {words[at]: make(words[at : at + 10]) for at in range(0, len(words), 10)}
 
 
+def scalars_of(number: int) -> list[Any]:
+    moment = datetime.fromtimestamp(number, timezone.utc)
+    return [Decimal(number), moment, moment.date(), UUID(int=number << 64), (number + 1) << 900]
+
+
 COLLECTIONS: dict[str, Callable[[list[str]], Any]] = {
     "string": "".join,
     "wide string": "\udcff".join,
@@ -195,6 +205,7 @@ COLLECTIONS: dict[str, Callable[[list[str]], Any]] = {
     "tree": lambda words: TreeNode(a=TreeNode.fromkeys(words, "v")),
     "records": lambda words: [{"word": word.encode(), "n": hash(word)} for word in words],
     "tuples": lambda words: {(word, 1): (hash(word) / 3,) for word in words},
+    "scalars": lambda words: [scalars_of(number) for number in range(len(words))],
 }
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from decimal import Decimal
 from fractions import Fraction
+from fractions import Fraction
 
 import pytest
 
@@ -49,7 +50,7 @@ def fill(node, words):
 
 
 def note(node, words):
-    node.data["history"].append({"customer": 1, "amount": PRICE})
+    node.data["history"].append({"customer": 1, "amount": Fraction(1, 3)})
 
 
 @pytest.fixture
@@ -95,9 +96,9 @@ def test_a_test_is_warned_of_a_field_that_clients_get_as_ok(recwarn):
 
 
 @pytest.mark.parametrize(("size", "is_left"), [(5, False), (200, True)])
-def test_the_rest_of_a_refused_record_is_logged_if_it_stays(shop, caplog, size, is_left):
+def test_a_refused_record_is_logged_if_it_stays(shop, caplog, size, is_left):
     shop.command("fill", size)
-    with pytest.raises(HandlerError, match="Decimal cannot be stored"):
+    with pytest.raises(HandlerError, match="Fraction cannot be stored"):
         shop.command("note")
     assert len(shop.node.data["history"]) == size + is_left
-    assert ("Only that value was removed" in caplog.text) == is_left
+    assert ("make snapshots and backups fail" in caplog.text) == is_left

@@ -30,6 +30,7 @@ from pyraft_fast.machines._values.plain import (
 from pyraft_fast.machines._values.purpose import (
     Purpose,
 )
+from pyraft_fast.protocol._zoned_times import FOLDED, Real
 
 DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"
 UTC: Final = timezone.utc
@@ -49,10 +50,10 @@ def _alternatives_of(hint: Any) -> list[Any]:
     alternatives = []
     for part in getattr(info, "types", [info]):
         part = getattr(part, "type", part)
-        # While time is frozen, msgspec does not recognize these two; see `leaves.Real`.
-        if part == kinds.CustomType(leaves.Real.datetime):
+        # While time is frozen, msgspec does not recognize these two; see `Real`.
+        if part == kinds.CustomType(Real.datetime):
             part = kinds.DateTimeType()
-        elif part == kinds.CustomType(leaves.Real.date):
+        elif part == kinds.CustomType(Real.date):
             part = kinds.DateType()
         alternatives.append(part)
     return alternatives
@@ -188,7 +189,7 @@ class Scalar(Codec):
         if value.tzinfo is not None:
             return leaves.lower_datetime(value, purpose)
         if value.fold and purpose.has_folds and type(value) is datetime:
-            return value.isoformat(leaves.FOLDED)
+            return value.isoformat(FOLDED)
         return value
 
     def _check_readable(self, data: Any, purpose: Purpose) -> None:
@@ -226,7 +227,7 @@ class Scalar(Codec):
         if self._has_datetime:
             if purpose.has_zones and text.endswith("]"):
                 return leaves.lift_zoned(text, purpose)
-            if text[10:11] == leaves.FOLDED and not purpose.is_text:
+            if text[10:11] == FOLDED and not purpose.is_text:
                 return leaves.lift_folded(self._decode(encode(text)))
         if purpose.is_answer and _is_among(bytes, self._classes):  # it came over a connection
             return text.encode("utf-8", "surrogateescape")

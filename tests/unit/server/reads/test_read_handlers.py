@@ -26,7 +26,6 @@ REFUSED: dict[str, Callable[[Any], Any]] = {
     "update": lambda node: node.data.update(k=2),
     "or": lambda node: node.data.__ior__({"k": 2}),
     "clear": lambda node: node.data.clear(),
-    "list": lambda node: node.data["list"].append(1),
     "put": lambda node: node.store.put("k", 2),
     "delete": lambda node: node.store.delete("k"),
     "deadline": lambda node: node.store.set_ttl("k", 4e9),
@@ -37,6 +36,7 @@ TOLD: dict[str, Callable[[Any], Any]] = {
     "inner": lambda node: node.data["dict"]["b"].append(3),
     "set": lambda node: node.data["set"].add("new"),
     "zset": lambda node: node.data["zset"].add("new", 1.0),
+    "list": lambda node: node.data["list"].append(1),
     "values": lambda node: [v.clear() for v in node.data.values() if isinstance(v, dict)],
 }
 HARMLESS: dict[str, Callable[[Any], Any]] = {

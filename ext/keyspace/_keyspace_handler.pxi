@@ -1,0 +1,114 @@
+# Runs a program's write handler, and the checks that follow it. Included by _keyspace.pyx.
+
+
+@cython.final
+cdef class WriteHandler:
+    """Wraps a program's write handler.
+
+    `call` replaces its function, because Python calls a bound method faster than an object.
+    """
+
+    cdef object name
+    cdef object run
+    cdef object store
+    cdef object checker
+    cdef KeyTracker tracker
+    cdef Outcome outcome
+    cdef Keyspace data
+    cdef Deadlines deadlines
+    cdef bint has_warned  # of its answer
+
+    def __init__(self, run, store, checker, /):
+        self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
+        self.outcome, self.data, self.deadlines = store.outcome, store.data, store.deadlines
+        self.name = checker.handler
+
+    def call(self, node, words, /):
+        """Run the handler. Raises TypeError if it left a value that cannot be stored."""
+        cdef KeyTracker tracker = self.tracker
+        cdef StoredContainers stored = tracker.stored
+        if tracker.rules().is_in_write_handler:
+            return self.run(node, words)
+        expiring = None
+        if tracker.is_behind:
+            self.store.prepare_for_handler()
+            expiring = self.store
+        stored.words, stored.checker = words, self.checker
+        tracker.notes.begin(self.outcome.is_open or stored.keeps_values, expiring)
+        tracker.name_handler(self.name)
+        cdef Runner outer = tracker.enter(tracker.rules().in_write)
+        try:
+            result = self.run(node, words)
+            if tracker.calls is not None:
+                tracker.calls.check_displaced()
+        except BaseException as error:
+            tracker.leave(outer)
+            if self.end(None, error):
+                self.checker.check_error(error)
+                self.checker.note_kept_changes(error)
+            raise
+        tracker.leave(outer)
+        if self.end(result, None) and isinstance(result, BaseException):
+            self.checker.check_error(result)
+        if not self.has_warned:
+            self.has_warned = warn_of_inner_true(tracker, self.name, result)
+        return result
+
+    cdef inline int end(self, object result, object error) except -1:
+        """Returns whether the handler has changed a key, as far as its outcome tells."""
+        cdef u64 changes = 0
+        cdef StoredContainers stored = self.tracker.stored
+        cdef dict touched = self.tracker.notes.end()
+        cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
+        stored.has_taken_by_call = has_written and self.tracker.calls.has_taken
+        self.tracker.end_handler()
+        if self.tracker.held_lists:  # first, or they would look shared
+            PyDict_Clear(self.tracker.held_lists)
+        if self.tracker.notes.dropped_expiries is not None:
+            self.check_expiries()
+        if self.tracker.notes.replaced_lists is not None:
+            self.check_replaced_lists()
+        if self.tracker.notes.unsettled_deadlines is not None:
+            keys = self.tracker.notes.unsettled_deadlines
+            self.tracker.notes.unsettled_deadlines = None
+            self.store.settle_deadlines(keys)
+        refusal = None
+        try:
+            if stored.placed or stored.fetched or stored.unsurveyed:
+                stored.handler = self.name
+                stored.touched_keys = touched
+                stored.first_digests = self.tracker.notes.first_digests
+                stored.end(self.data, result, error)
+        except TypeError as unstorable:
+            refusal = unstorable
+            raise
+        finally:
+            PyDict_Clear(stored.placed)
+            PyDict_Clear(stored.fetched)
+            PyDict_Clear(stored.lengths)
+            if stored.unsurveyed:
+                PyDict_Clear(stored.unsurveyed)
+            if stored.with_enums:
+                stored.store_enums(self.data)
+            if touched:
+                changes = changed_keys(touched, stored, self.data, self.deadlines)
+                self.outcome.word += changes
+            stored.words = stored.shared_ids = stored.lent_keys = stored.touched_keys = None
+            if (changes or has_written) and refusal is not None:
+                self.checker.note_kept_changes(refusal)
+        return changes != 0 or has_written
+
+    cdef int check_replaced_lists(self) except -1:
+        """Warn of changes to such lists, and drop them, or their records would count as shared."""
+        for key, (held, elements) in self.tracker.notes.take_replaced_lists().items():
+            if PyDict_GetItemWithError(self.data, key) != <PyObject*> held:
+                self.checker.warn_if_changed(held, elements)
+        return 0
+
+    cdef int check_expiries(self) except -1:
+        """Warn if an assignment has removed a deadline, and the handler has set no new one."""
+        for key in self.tracker.notes.dropped_expiries:
+            if PyDict_Contains(self.data, key) and not self.deadlines.has(key):
+                self.checker.warn_of_dropped_expiry()
+                break
+        return 0

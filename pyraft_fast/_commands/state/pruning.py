@@ -1,0 +1,75 @@
+"""Two ways to get rid of the parts of a value that cannot be stored.
+
+`prune_value` removes them. That loses data, so it takes an operator's RAFT.REPAIR PRUNE; only the
+logs of older levels do it unasked.
+
+A repair cannot wait for an operator. It needs a snapshot, and the nodes take no commands until they
+have loaded that. So it uses `with_texts`, which keeps what a person needs to restore the values.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._commands.state.unstorable import NESTED_MAX, PRUNABLE, StorableTest, parts
+from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet
+from pyraft_fast._commands.types.sets import in_order
+from pyraft_fast._native._keyspace import storable_with_enums
+
+
+def prune_value(
+    value: object, is_storable: StorableTest, depth: int, outer: tuple[int, ...] | None
+) -> bool:
+    """Remove the unstorable parts of a container, and return whether the rest is storable.
+
+    `outer` has the ids of the containers around it, unless cycles are to be left alone.
+    """
+    if outer and id(value) in outer:
+        return False
+    if is_storable(value) or depth == NESTED_MAX:
+        return depth < NESTED_MAX
+    outer = None if outer is None else (*outer, id(value))
+    if isinstance(value, dict):
+        for name in list(value):
+            if not (
+                is_storable({name: None})
+                and prune_value(value[name], is_storable, depth + 1, outer)
+            ):
+                del value[name]
+    elif isinstance(value, (list, RedisList)):
+        value[:] = [part for part in value if prune_value(part, is_storable, depth + 1, outer)]
+    elif isinstance(value, tuple):
+        for part in value:
+            prune_value(part, is_storable, depth + 1, outer)
+    elif isinstance(value, (RedisSet, SortedSet)):
+        for member, part in list(parts(value)):
+            if not (is_storable({member: None}) and is_storable(part)):
+                value.discard(member)
+    return is_storable(value)
+
+
+def with_texts(value: object, outer: tuple[int, ...] = ()) -> object:
+    """A storable copy of a value, in which each unstorable part has become its text.
+
+    `outer` has the ids of the containers around it, so that a cycle ends.
+    """
+    if storable_with_enums(value):
+        return value
+    if type(value) not in PRUNABLE or id(value) in outer or len(outer) + 1 >= NESTED_MAX:
+        return "..." if id(value) in outer else _text_of(value)
+
+    outer = (*outer, id(value))
+    if isinstance(value, ExpiringHash):
+        return ExpiringHash.of_flat([with_texts(part, outer) for part in value.flat()])
+    container: Any = value
+    if isinstance(value, dict):
+        entries = container.items()
+        return type(value)((with_texts(name), with_texts(part, outer)) for name, part in entries)
+    return type(container)(with_texts(part, outer) for part in container)
+
+
+def _text_of(value: object) -> str:
+    try:
+        return ascii(in_order(value) if isinstance(value, (set, frozenset)) else value)
+    except Exception:  # raised by a program's own `__repr__`
+        return type(value).__name__

@@ -1,0 +1,10 @@
+"""The C interface of _entry_level for other compiled modules."""
+
+cdef enum:  # as in _commands/state/rules.py
+    TAGGED_SCALARS = 10
+    LIVE_ITERATORS = 10
+
+cpdef begin_entry(int level)
+cpdef end_entry()
+cpdef change_entry_level(int level)
+cpdef bint entry_allows(int level) noexcept

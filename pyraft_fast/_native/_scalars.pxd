@@ -1,0 +1,5 @@
+"""The C interface of _scalars for other compiled modules."""
+
+cpdef bint is_tagged_scalar(value) except -1
+cpdef str scalar_text(value)
+cpdef tuple encode_scalar(value)

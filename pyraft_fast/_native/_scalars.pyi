@@ -1,0 +1,13 @@
+"""The immutable values that a handler may store although msgpack has no type for them."""
+
+from typing import Final
+
+__pyx_capi__: dict[str, object]  # what other compiled modules call directly
+
+FOLDED: Final[str]
+STORED_INT_DIGITS_MAX: Final[int]
+
+def is_tagged_scalar(value: object) -> bool: ...
+def scalar_text(value: object) -> str: ...
+def encode_scalar(value: object) -> tuple[int, str]: ...
+def decode_scalar(tag: object, text: str, /) -> object: ...

@@ -1,0 +1,34 @@
+"""Runs a few lines of Python as a handler on a test cluster."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from pyraft_fast.testing import Cluster
+
+# These handlers cannot be imported by the process that would replay them.
+NOT_COMPARED = pytest.mark.filterwarnings("ignore::pyraft_fast.testing.NotCompared")
+IMPORTS = """
+from datetime import date, datetime, timedelta, timezone, tzinfo
+from decimal import Decimal
+from fractions import Fraction
+from uuid import UUID
+from zoneinfo import ZoneInfo
+"""
+
+
+@contextmanager
+def running(**constants):
+    """A cluster whose WRITE and READ run statements on `data`, and reply with their `answer`."""
+    names = dict(constants)
+    exec(IMPORTS, names)
+
+    def run(node, words):
+        variables = {**names, "node": node, "data": node.data}
+        exec(words[1], variables)
+        return variables.get("answer")
+
+    with Cluster(handlers={"write": [run, "we", 1, 0], "read": [run, "r", 1, 1]}) as cluster:
+        cluster.write = lambda *words: cluster.command("write", *words)
+        cluster.get = lambda expression: cluster.command("read", f"answer = {expression}")
+        yield cluster

@@ -1,0 +1,72 @@
+"""A handler does what plain Python does, whichever paths the sizes of its data select."""
+
+from contextlib import suppress
+from random import Random
+
+import pytest
+
+from pyraft_fast.testing import Cluster
+from tests.support.samples import sample
+from tests.support.thresholds import draw_thresholds, using
+from tests.unit.handlers.generated import LISTS, draw_commands, draw_handler
+from tests.unit.handlers.plain import PlainNode
+from tests.unit.handlers.running import NOT_COMPARED
+
+pytestmark = NOT_COMPARED
+
+HANDLERS = 40
+
+
+def compiled(source):
+    names = {}
+    exec(source, names)
+    return names["handler"]
+
+
+def contents(node, words=()):
+    return {key: ascii(sorted(one) if key == "set" else one) for key, one in node.data.items()}
+
+
+def spoil(node, words):
+    """A read that changes the records which it gets."""
+    for item in node.data.get(words[1], ()):
+        if isinstance(item, dict):
+            item.clear()
+
+
+def finish_checks(cluster):
+    """In a large container, a shared part is copied only by the later check."""
+    for _ in range(10):
+        if not cluster.node.store.tracker.stored.unchecked:
+            return
+        cluster.pass_time(1)
+    pytest.fail("the large containers are not checked")
+
+
+@pytest.mark.parametrize("seed", sample(6, range(200)))
+def test_handlers_agree_with_plain_python(seed):
+    rng, plain = Random(seed), PlainNode()
+    sources = [draw_handler(rng) for _ in range(HANDLERS)]
+    handlers = [compiled(source) for source in sources]
+    table = {
+        "run": [lambda node, words: handlers[int(words[1])](node), "we", 1, 1],
+        "contents": [contents, "r", 0, 0],
+        "spoil": [spoil, "r", 1, 1],
+    }
+    with using(draw_thresholds(seed)), Cluster(handlers=table) as cluster:
+        for number, source in enumerate(sources):
+            for words in draw_commands(rng, plain.data):
+                cluster.send(*words)
+                plain.call(*words)
+
+            assert cluster.send("run", number) == plain.run(handlers[number]), source
+            if "node.data['record']" in source:
+                finish_checks(cluster)
+
+            # A read gets the stored parts of a value beyond this size, as docs/pitfalls.md warns.
+            with using({"read_copy_values_max": 10**6}), suppress(RuntimeError):
+                cluster.send("spoil", rng.choice(LISTS))
+            if rng.random() < 0.05:
+                cluster.restart()
+            if rng.random() < 0.5 or number == HANDLERS - 1:  # looking unpacks the values
+                assert cluster.command("contents") == contents(plain), source

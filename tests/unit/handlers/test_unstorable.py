@@ -1,0 +1,123 @@
+"""A value that cannot be stored is undone or kept. The node never deletes data for it."""
+
+import pytest
+
+from tests.unit.handlers.running import NOT_COMPARED
+
+pytestmark = NOT_COMPARED
+
+
+def faults(cluster):
+    return "; ".join(cluster.node.store.databases.full_checks.faults.values())
+
+
+@pytest.mark.parametrize("count", [1, 64, 65, 2000])
+def test_a_refused_write_deletes_no_account(cluster, count):
+    cluster.write(f"data['bank'] = dict.fromkeys(range({count}), 100)")
+    with pytest.raises(TypeError, match=r"'bank': a value of type Fraction .* at \[0\]") as caught:
+        cluster.write("for name in data['bank']: data['bank'][name] *= Fraction(3, 2)")
+
+    is_undone = count <= 64
+    assert cluster.get("[*map(int, data['bank'].values())]") == [100 if is_undone else 150] * count
+    assert ("RAFT.REPAIR PRUNE" in str(caught.value)) == bool(faults(cluster)) != is_undone
+
+    cluster.write("for name in data['bank']: data['bank'][name] = int(data['bank'][name])")
+    cluster.pass_time(2)
+    assert not faults(cluster)
+    cluster.restart()
+    assert cluster.send("hlen", "bank") == count
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        "data['ann']['tags'] = {1}",
+        "ann = data['ann']; ann['log'].append({1}); data['ann'] = ann",
+        "data['ann'].pop('log'); data['ann']['me'] = data['ann']",
+        "data['many']['7']['tags'] = {1}",
+        "data['many']['new'] = {1}",
+        "data['ann']['tags'] = data['many']['7']['tags'] = {1}",
+        "data.setdefault('bob', {})['tags'] = {1}",
+        "data['pair'][0].append({1})",
+        "data['list'].append({1})",
+        "data['set'].add(frozenset())",
+        "data['zset'].add('b', Decimal(1))",
+        "data['expiring']['b'] = {1}",
+    ],
+)
+def test_a_mistake_is_undone_if_the_node_has_the_old_contents(cluster, mistake):
+    cluster.write(
+        "data.update(ann={'log': []}, pair=([], 1), many={str(n): {} for n in range(99)})"
+    )
+    for line in (
+        "rpush list a",
+        "sadd set a",
+        "zadd zset 1 a",
+        "hsetex expiring ex 9 fields 1 a 1",
+    ):
+        cluster.send(*line.split())
+    before = cluster.get("repr(data)")
+    with pytest.raises(TypeError, match="; store None"):
+        cluster.write(mistake, "7", "new", "new")
+    cluster.restart()
+    assert cluster.get("repr(data)") == before
+    assert cluster.send("httl", "expiring", "fields", 1, "a")[0] > 0
+
+
+@pytest.mark.parametrize(
+    "take",
+    [
+        "data['todo'].pop()",
+        "node.call('rpop', 'todo')",
+        "data.pop('job')",
+        "data['all']['todo'].pop()",
+    ],
+)
+def test_no_undo_loses_what_the_handler_has_moved(cluster, take):
+    cluster.write("data.update(todo=[{'id': 1}], job={'id': 1})")
+    cluster.write("data['all'] = {'done': [], 'todo': [{'id': 1} for _ in range(99)]}")
+    with pytest.raises(TypeError, match="could not undo"):
+        cluster.write(f"data['all']['done'].append({{**{take}, 'tags': {{1}}}})")
+    cluster.send("raft.repair", "prune")
+    cluster.restart()
+    assert cluster.get("data['all']['done']") == [{"id": 1}]
+
+
+@pytest.mark.parametrize("value", ["{1}", "[events, events]"])
+def test_only_the_write_that_left_the_value_fails(cluster, value):
+    cluster.write("data['ticket'] = {'events': ['seen'] * 100}")
+    for _ in range(2):
+        with pytest.raises(TypeError, match=r"at \['events'\]\[100\]"):
+            cluster.write(f"events = data['ticket']['events']; events.append({value})")
+        assert "['events'][100]" in faults(cluster)
+        cluster.write("data['ticket']['state'] = 'open'; node.set_ttl('ticket', node.now() + 99)")
+        cluster.write("data['ticket']['events'].pop()")
+    cluster.restart()
+    assert cluster.get("data['ticket']") == {"events": ["seen"] * 100, "state": "open"}
+
+
+@pytest.mark.parametrize(
+    ("statement", "warns"),
+    [
+        ("user['order'] = user['cart']", True),
+        ("data['order'] = user['cart']", True),
+        ("data['twin'] = user", True),
+        ("user['order'] = (user['cart'], 1)", True),
+        ("user['order'] = EMPTY", False),
+        ("user['order'] = user.pop('cart')", False),
+        ("answer = [user['cart']]", False),
+        ("data['user'] = {**user, 'at': (1, 2), 'also': (1, 2)}", False),
+    ],
+)
+def test_only_a_part_in_two_stored_places_is_warned_of(cluster, caplog, statement, warns):
+    cluster.write("data['user'] = {'cart': ['pen']}")
+    cluster.write(f"user = data['user']; {statement}")
+    assert ("handler 'write' put one list or dict into two places" in caplog.text) == warns
+
+
+def test_a_shared_record_does_not_escape_to_another_database(cluster):
+    cluster.write("data['a'] = {'n': 1}")
+    cluster.write("data['b'] = data['a']; node.call('move', 'b', 1)")
+    cluster.pass_time(2)
+    cluster.write("data['a']['n'] = 2")
+    assert cluster.node.store.databases.enter(1).data["b"] == {"n": 1}
