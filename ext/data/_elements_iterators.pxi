@@ -20,6 +20,8 @@ cdef class ListIterator:
     cdef Middle middle
     cdef size_t changes
     cdef Py_ssize_t at, step
+    cdef list window
+    cdef Py_ssize_t window_start
 
     def __init__(self, items, quick, Py_ssize_t step, Middle middle=None, /):
         self.items, self.quick, self.step, self.middle = items, quick, step, middle
@@ -49,9 +51,20 @@ cdef class ListIterator:
             self.quick = None
 
         if self.items is not None and 0 <= at < len(self.items):
-            return self.items[at]
+            return self.items[at] if self.middle is None else self.from_window(at)
         self.items = None
         raise StopIteration
+
+    cdef object from_window(self, Py_ssize_t at):
+        """An index unpacks a whole block, so we keep the elements nearby until the next change."""
+        cdef Py_ssize_t size = self.middle.block_size
+        if self.middle.changes != self.changes:
+            self.changes, self.window = self.middle.changes, None
+            return self.items[at]  # a loop that changes every element would waste its windows
+        if self.window is None or not 0 <= at - self.window_start < len(self.window):
+            self.window_start = at - at % size
+            self.window = self.items[self.window_start : self.window_start + size]
+        return self.window[at - self.window_start]
 
 
 @cython.final

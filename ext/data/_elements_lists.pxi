@@ -3,6 +3,8 @@
 # Lists are deques or built-in lists. We use borrowed references, because updating the reference
 # counts of a million objects takes several times as long as reading them.
 
+from pyraft_fast._native._entry_level cimport TAGGED_SCALARS, entry_allows
+from pyraft_fast._native._scalars cimport is_tagged_scalar, scalar_text
 cdef extern from "Python.h":
     ctypedef Py_ssize_t (*lenfunc)(object items) noexcept
     void* PyType_GetSlot(PyTypeObject* kind, int slot)
@@ -35,12 +37,14 @@ cdef inline bint is_text(PyObject* one, PyObject* text) noexcept:
     )
 
 
-cdef bint is_equal(object one, object wanted, object items) except -1:
+cdef bint is_equal(object one, object wanted, bytes as_bytes, object items) except -1:
     """Compare arbitrary objects, whose code may run and change the list."""
     cdef bint is_list = isinstance(items, list)
     cdef Py_ssize_t size = len(items)
     cdef size_t state = 0 if is_list else (<deque_object*> <PyObject*> items).state
     found = one == wanted
+    if not found and as_bytes is not None and is_tagged_scalar(one):
+        found = entry_allows(TAGGED_SCALARS) and scalar_text(one).encode() == as_bytes
     if size != len(items) or (not is_list and state != (<deque_object*> <PyObject*> items).state):
         raise RuntimeError("a list changed while it was looked through")
     return found
@@ -52,7 +56,7 @@ def places_of(
     """The indexes of the first `most` elements equal to `wanted`, among `scan_max` elements.
 
     With `backwards` the search starts at the end, but indexes still count from the front.
-    Elements that are bytes are compared with `as_bytes`, if that is given.
+    If `as_bytes` is given, bytes are compared with it, and so is the text of a UUID or the like.
     """
     cdef PyObject* some[AT_ONCE]
     cdef deque_spot spots[AT_ONCE + 1]
@@ -85,7 +89,7 @@ def places_of(
             elif as_bytes is not None and type(<object> some[at]) is bytes:
                 is_found = <bytes> some[at] == as_bytes
             else:
-                is_found = is_equal(<object> some[at], wanted, items)
+                is_found = is_equal(<object> some[at], wanted, as_bytes, items)
                 count = at + 1  # the others may be gone
             if is_found:
                 found.append(size - 1 - done if backwards else done)

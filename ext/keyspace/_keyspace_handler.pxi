@@ -60,7 +60,7 @@ cdef class WriteHandler:
         cdef StoredContainers stored = self.tracker.stored
         cdef dict touched = self.tracker.notes.end()
         cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
-        stored.has_taken_by_call = has_written and self.tracker.calls.has_taken
+        stored.has_written_by_call = has_written
         self.tracker.end_handler()
         if self.tracker.held_lists:  # first, or they would look shared
             PyDict_Clear(self.tracker.held_lists)

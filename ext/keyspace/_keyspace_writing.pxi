@@ -82,7 +82,7 @@ cdef class StoredContainers:
     # What `_commands.state.undo` asks about. They are set only while a handler's run is checked.
     cdef dict touched_keys
     cdef dict first_digests
-    cdef bint has_taken_by_call
+    cdef bint has_written_by_call
 
     # The store sets these by its level; see `_commands.state.rules`.
     cdef public bint surveys
@@ -457,14 +457,23 @@ cdef class StoredContainers:
         before = (self.first_digests or {}).get(key, self.touched_keys.get(key))
         return type(before) is int and <u64> before == in_place_digest(value, self)
 
-    def has_taken_from_others(self, Keyspace data not None, keys, /):
-        """Whether the handler may have moved data to these keys from another one."""
+    cpdef bint digests_all_of(self, object container) except -1:
+        """Whether a container is small enough for its digest to show every change."""
+        cdef StoredContainers probe = StoredContainers()
+        probe.words = self.words
+        probe.takes_enums = probe.takes_scalars = probe.surveys = True
+        return probe.fits(container, 0, False) and not probe.is_partial
+
+    def may_have_changed_others(self, Keyspace data not None, keys, /):
+        """Whether the handler may have changed any key but these."""
         for key in self.touched_keys.keys() - set(keys):
-            if not PyDict_Contains(data, key):
+            if type(self.touched_keys[key]) is not int or not PyDict_Contains(data, key):
                 return True
-            if key in self.fetched and not self.is_as_fetched(key, data.get_unpacked(key)):
-                return True
-        return self.has_taken_by_call
+            if key in self.fetched:
+                value = data.get_unpacked(key)
+                if not (self.is_as_fetched(key, value) and self.digests_all_of(value)):
+                    return True
+        return self.has_written_by_call
 
     def forget_change(self, key, /):
         """A change has been undone, so the error need not say that changes were kept."""

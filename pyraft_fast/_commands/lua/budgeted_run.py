@@ -78,7 +78,7 @@ class BudgetedRun(ScriptRun):
             budget.follow(command.name, words)
         if command.selects:
             budget.select(self._store)
-        return reply
+        return self._without_rounding(command, reply)
 
     def _visit_keys(self, command: ScriptCommand, words: list[str]) -> None:
         if command.has_one_key:

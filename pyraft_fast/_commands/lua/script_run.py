@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import functools
 from collections.abc import Callable
 from dataclasses import replace
@@ -33,6 +34,7 @@ from pyraft_fast.protocol.replies import Status
 
 _WRITER: Final = ScriptCaller(may_write=True)
 _READER: Final = ScriptCaller(may_write=False)
+_EXACT_INT_MAX: Final = 2**53  # in a Lua number
 _WAIT: Final[type] = Wait  # mypyc looks an imported name up at each use
 
 
@@ -98,7 +100,13 @@ class ScriptRun(ReplyJournal):
 
     def call(self, words: list[str]) -> object:
         """Run a command and note its cost in `steps`. Raises RaftException."""
-        return self._run_priced(self._admit(words), words)
+        command = self._admit(words)
+        return self._without_rounding(command, self._run_priced(command, words))
+
+    def _without_rounding(self, command: ScriptCommand, reply: object) -> object:
+        if command.returns_elements and _has_long_int(reply) and self.level >= rules.TYPED_NUMBERS:
+            return _with_digits(reply)
+        return reply
 
     def _run_priced(self, command: ScriptCommand, words: list[str]) -> object:
         self.steps = command.steps
@@ -170,6 +178,22 @@ class ScriptRun(ReplyJournal):
         Reads use the node's generator too, since no state depends on them.
         """
         return int(self._context.random.getrandbits(48))
+
+
+def _has_long_int(reply: object) -> bool:
+    """Whether Lua would round a number that a handler has stored, such as a time in nanoseconds."""
+    if isinstance(reply, list):
+        return any(type(part) is not str and _has_long_int(part) for part in reply)
+    return type(reply) is int and not -_EXACT_INT_MAX <= reply <= _EXACT_INT_MAX
+
+
+def _with_digits(reply: object) -> object:
+    """A copy of a reply that has such numbers as text, which is how Redis would have them."""
+    if isinstance(reply, list):
+        twin = copy.copy(reply)  # its class may say that it is a map
+        twin[:] = [_with_digits(part) for part in reply]
+        return twin
+    return str(reply) if _has_long_int(reply) else reply
 
 
 def _do_ping(context: Context, words: Words) -> object:
@@ -244,7 +268,7 @@ class ScriptCommand:
         self.has_one_key = spec.data_keys == ONE_KEY and spec.find_keys is None
         self.has_only_keys = spec.data_keys == Keys(1, -1, 1) and spec.find_keys is None
         self.may_create: bool = self.changes_data and spec.name not in ("del", "unlink")
-        self.may_remove: bool = self.is_write and "delete" in spec.key_flags
+        self.returns_elements: bool = spec.group in ("list", "hash") and spec.name != "hincrby"
         self.may_convert: bool = self.is_write and spec.group in ("list", "hash")
         self.lists_keys = spec.keyspace in ("list", "page")
         self.moves_keys = spec.name in ("rename", "renamenx", "move", "copy", "swapdb")

@@ -10,24 +10,31 @@ entries that are likely to change (`StoredContainers.kept`). Putting that back c
     job["tags"] = {"urgent"}
     node.data["done"].append(job)    # with the old "done" back, the job would be in neither list
 
-So we undo a change only if the result has the digest that the container had before, and if the
-handler has taken nothing from other keys. Otherwise the data stay as Python has left them.
+So we undo a change only if the handler has changed no other key, and if the result has the digest
+that the container had before. Otherwise the data stay as Python has left them.
+
+The digest of a large container covers only part of it, and the job may have come from another part.
+There we take back nothing but the unstorable values themselves. The handler's write then ends as if
+its assignment had raised the error.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast._commands.state.store import Key, Store
+from pyraft_fast._commands.state.unstorable import CONTAINERS, parts
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet
 from pyraft_fast._native._keyspace import StoredContainers, storable_with_enums
+
+_ABSENT: Final = object()
 
 
 def undo(store: Store, keys: list[Key], saved: dict[Key, Any]) -> bool:
     """Restore all of these keys from their `saved` contents, or none. Returns whether it has."""
     stored = store.tracker.stored
-    if stored.has_taken_from_others(store.data, keys):
+    if stored.may_have_changed_others(store.data, keys):
         return False
 
     old_values = {}
@@ -36,8 +43,11 @@ def undo(store: Store, keys: list[Key], saved: dict[Key, Any]) -> bool:
             continue
         if saved.get(key) is None:
             return False
-        old = _rebuild(store.data.live(key), saved[key], stored)
+        new = store.data.live(key)
+        old = _rebuild(new, saved[key], stored)
         if not (storable_with_enums(old) and stored.is_as_fetched(key, old)):
+            return False
+        if not (stored.digests_all_of(old) or _differs_only_in_faults(old, new)):
             return False
         old_values[key] = old
 
@@ -48,6 +58,20 @@ def undo(store: Store, keys: list[Key], saved: dict[Key, Any]) -> bool:
             store.delete(key)
         stored.forget_change(key)
     return True
+
+
+def _differs_only_in_faults(old: object, new: object) -> bool:
+    """Whether going back from `new` to `old` discards nothing that could have been stored."""
+    if old is new:
+        return True
+    if type(new) not in CONTAINERS:
+        return not storable_with_enums(new) or old == new
+    if type(old) is not type(new):
+        return False
+    old_parts = dict(parts(old))
+    return all(
+        _differs_only_in_faults(old_parts.get(place, _ABSENT), part) for place, part in parts(new)
+    )
 
 
 def _rebuild(value: Any, saved: Any, stored: StoredContainers) -> object:

@@ -340,7 +340,7 @@ class LongList(RedisList):
 
     def __delitem__(self, index: SupportsIndex | slice) -> None:
         if isinstance(index, slice):
-            super().__delitem__(index)
+            self._delete_slice(index)
             return
         self.middle.changes += 1
         at = self._place(index)
@@ -355,6 +355,16 @@ class LongList(RedisList):
             del items[place]
             self._replace(number, items)
         self.middle.inner -= 1
+
+    def _delete_slice(self, part: slice) -> None:
+        """Queues are drained with `del jobs[:100]`, which must not repack all that is left."""
+        start, stop, step = part.indices(len(self))
+        if step == 1 and start == 0:
+            self.keep(stop, len(self))
+        elif step == 1 and stop == len(self):
+            self.keep(0, start)
+        else:
+            super().__delitem__(part)
 
     def insert(self, index: SupportsIndex, value: object) -> None:
         """Insert an element before `index`."""

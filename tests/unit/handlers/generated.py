@@ -49,6 +49,8 @@ ON_LISTS = (
     "if held: seen.append(held.pop(N % len(held)))",
     "if held: seen.append(held.pop())",
     "del held[N:N]",
+    "del held[:N]",
+    "del held[N:]",
     "held.reverse()",
     "held.sort(key=ascii)",
     "seen.append([len(held), held[N:], TEXT in held, held.count(TEXT)])",

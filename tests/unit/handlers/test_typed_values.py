@@ -52,6 +52,7 @@ def test_a_scalar_keeps_its_type_and_clients_see_its_text(cluster, source):
         ("strlen", "one"): len(text),
         ("hgetall", "hash"): [text, text],
         ("lrange", "list", 0, -1): [text],
+        ("lpos", "list", text): 0,
         ("sort", "list", "alpha"): [text],
         ("eval", "return redis.call('lindex', 'list', 0)", 0): text,
         ("eval", "return redis.call('type', 'one').ok", 0): "string",
@@ -135,3 +136,9 @@ def test_hashes_and_trees_take_each_others_commands(cluster):
     cluster.restart()
     assert cluster.get("data['ann']") == {"prefs": {"lang": "no"}}
     assert cluster.send("tget", "tree", "name") == cluster.send("hget", "tree", "name") == "é" * 300
+
+
+def test_a_script_gets_every_digit_of_a_stored_number(cluster):
+    cluster.write("data['post'] = {'id': 2**53 + 1}")
+    for call in ("redis.call('hget', 'post', 'id')", "redis.call('hgetall', 'post')[2]"):
+        assert int(cluster.send("eval", f"return {call}", 0)) == 2**53 + 1

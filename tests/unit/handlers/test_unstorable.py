@@ -121,3 +121,23 @@ def test_a_shared_record_does_not_escape_to_another_database(cluster):
     cluster.pass_time(2)
     cluster.write("data['a']['n'] = 2")
     assert cluster.node.store.databases.enter(1).data["b"] == {"n": 1}
+
+
+@pytest.mark.parametrize("count", [10, 65, 2000])
+@pytest.mark.parametrize("key", ["queues", "workers"])
+def test_no_undo_loses_a_job_from_a_part_that_was_not_saved(cluster, count, key):
+    cluster.write(f"data.update(queues={{n: [n] for n in range({count})}}, workers={{}})")
+    cluster.write(f"data['{key}']['busy'] = []")
+    with pytest.raises(TypeError, match="could not undo"):
+        cluster.write(f"data['{key}']['busy'].append([data['queues'][5].pop(), {{1}}])")
+    cluster.send("raft.repair", "prune")
+    assert cluster.get(f"data['{key}']['busy'][0][0]") == 5
+
+
+@pytest.mark.parametrize("debit", ["data['wallet'] -= 30", "node.call('decrby', 'wallet', 30)"])
+def test_no_undo_takes_back_half_of_a_transfer(cluster, debit):
+    cluster.write("data.update(wallet=100, shop={'cents': 0})")
+    with pytest.raises(TypeError, match="could not undo"):
+        cluster.write(f"{debit}; data['shop']['cents'] += 30; data['shop']['tags'] = {{1}}")
+    cluster.send("raft.repair", "prune")
+    assert cluster.get("[data['wallet'], data['shop']]") == [70, {"cents": 30}]
