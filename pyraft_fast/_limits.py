@@ -120,6 +120,8 @@ HEARTBEAT_MS_MAX: Final = 60_000
 ELECTION_TIMEOUT_MS_MAX: Final = 600_000
 MEMBERS_MAX: Final = 32
 TOMBSTONES_MAX: Final = 256  # the most recently removed nodes, which are kept out
+ANCESTORS_MAX: Final = 16  # the generations of restores and recoveries that a cluster remembers
+INCARNATION_MAX: Final = 2**32 - 1
 NID_BYTES_MAX: Final = 128
 
 # Several groups

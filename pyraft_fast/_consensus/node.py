@@ -40,7 +40,7 @@ from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.ticker import TICK_MS
 from pyraft_fast._consensus.transport.digests import send_note
-from pyraft_fast._consensus.transport.frames import INCARNATION_MAX, Invitation
+from pyraft_fast._consensus.transport.frames import Invitation
 from pyraft_fast._consensus.transport.handshake import Principal, make_authenticator
 from pyraft_fast._consensus.transport.identity import (
     ENDLESS,
@@ -57,7 +57,7 @@ from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
 from pyraft_fast._ipc import pipe
-from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
+from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX, INCARNATION_MAX
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._native._ring import Ring
 from pyraft_fast._native._wire import Frame
@@ -215,7 +215,12 @@ class ConsensusNode:
         joiner = self._joiner = Joiner(self.identity, settings, self._rng, self.log, auth=self.auth)
         if lost:
             self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
-        verdict = await joiner.run(refusal)
+        forbidden: tuple[int, ...] = ()
+        if settings.backup:
+            forbidden = await loop.run_in_executor(
+                None, recovery.forbidden_clusters, settings, system.disk, found
+            )
+        verdict = await joiner.run(refusal, forbidden)
         if isinstance(verdict, Bootstrap):
             count = verdict.voters
             self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")

@@ -14,13 +14,18 @@ There are three roles:
 - A voter counts towards majorities.
 - A learner receives the log, and becomes a voter once it has caught up.
 - An observer receives the log, and has no vote unless it is promoted manually.
+
+`restore` and `recover` make a new cluster from the data of an old one, its parent. The membership
+lists the ids of the parent and its ancestors, so every member and every backup has them. They are
+encoded in front of the removed incarnations, because release 0.9 refuses any further field, but
+passes that list on. The two cannot be confused: an incarnation has 32 bits, and an ancestor more.
 """
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from pyraft_fast._limits import MEMBERS_MAX, TOMBSTONES_MAX
+from pyraft_fast._limits import ANCESTORS_MAX, INCARNATION_MAX, MEMBERS_MAX, TOMBSTONES_MAX
 from pyraft_fast._serialization import Unsigned, convert, packb, unpackb
 from pyraft_fast.errors import MembershipError, ProtocolError, check
 
@@ -51,12 +56,22 @@ class Membership(NamedTuple):
     `removed` holds the last TOMBSTONES_MAX incarnations that may not return, oldest first.
     `bootstrap` is the number of voters that the cluster was created for. It drops to 0 for good
     once a majority of that number are voters.
+    `ancestors` holds the clusters that this one was made from, with its parent last.
     """
 
     cluster: int
     members: tuple[Member, ...] = ()
     removed: tuple[int, ...] = ()
     bootstrap: int = 0
+    ancestors: tuple[int, ...] = ()
+
+    @property
+    def lineage(self) -> tuple[int, ...]:
+        """The ancestors of a cluster that is made from this one."""
+        # Data from pyraft have the id 0. One random id in four billion is too small as well.
+        if self.cluster <= INCARNATION_MAX:
+            return self.ancestors
+        return (*self.ancestors, self.cluster)[-ANCESTORS_MAX:]
 
     @property
     def voters(self) -> tuple[Member, ...]:
@@ -142,18 +157,20 @@ class Membership(NamedTuple):
     def encode(self) -> bytes:
         """Serialize the membership for a log entry or a snapshot."""
         members = [[m.nid, m.addr, m.incarnation, m.role] for m in self.members]
-        return packb([self.cluster, members, list(self.removed), self.bootstrap])
+        return packb([self.cluster, members, [*self.ancestors, *self.removed], self.bootstrap])
 
     @classmethod
     def decode(cls, data: bytes) -> Membership:
         """Read what `encode` wrote. Raises ProtocolError for anything else."""
-        cluster, members, removed, bootstrap = convert(unpackb(data), _LAYOUT, "a membership")
+        cluster, members, former, bootstrap = convert(unpackb(data), _LAYOUT, "a membership")
         found = tuple(Member(*member) for member in members)
         if any(member.role not in ROLES for member in found):
             raise ProtocolError("a member has an unknown role")
         if [m.nid for m in found] != sorted({m.nid for m in found}):
             raise ProtocolError("the members of a membership are not sorted by name")
-        return cls(cluster, found, tuple(removed), bootstrap)
+        removed = tuple(number for number in former if number <= INCARNATION_MAX)
+        ancestors = tuple(number for number in former if number > INCARNATION_MAX)
+        return cls(cluster, found, removed, bootstrap, ancestors)
 
     def _member(self, nid: str) -> Member:
         member = self.get(nid)

@@ -21,7 +21,7 @@ from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._storage import names
 from pyraft_fast._storage import snapshot as snapshots
-from pyraft_fast._storage.disk import Disk, failing
+from pyraft_fast._storage.disk import Disk, failing, list_folder
 from pyraft_fast._storage.manifest import check_log_end, remains
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.segments import is_blank
@@ -101,6 +101,24 @@ def refuse_founding(lost: str) -> StartError:
 def _backup(settings: Settings, disk: Disk) -> SnapshotFile:
     path = NodeFile.LOAD.path(settings.folder, settings.nid)
     return SnapshotFile.of(path, snapshots.verify_snapshot(path, disk))
+
+
+def _lineage(backup: SnapshotFile | None) -> tuple[int, ...]:
+    """The ancestors of a cluster that is founded on this backup."""
+    if backup is None or not backup.membership:
+        return ()
+    return Membership.decode(backup.membership).lineage
+
+
+def forbidden_clusters(settings: Settings, disk: Disk, found: FolderContents) -> tuple[int, ...]:
+    """The clusters that a node without a log must not join. Raises StorageError.
+
+    `restore` promises a new cluster. If its node joined the one that the backup came from, a drill
+    would run on production. `-l` promises less, because it may stay in a command line: a member
+    that has lost its disk must get back in, even if the flag names last night's backup.
+    """
+    is_restored = NodeFile.RESTORE.name_for(settings.nid) in list_folder(disk, settings.folder)
+    return _lineage(found.snapshot) if is_restored else ()
 
 
 def open_log(
@@ -234,7 +252,7 @@ def found_cluster(
     disk = system.disk
     _set_aside(settings, disk)
     me = Member(settings.nid, settings.addr, incarnation, VOTER)
-    membership = Membership(cluster, (me,), (), bootstrap)
+    membership = Membership(cluster, (me,), (), bootstrap, _lineage(found.snapshot))
     index = term = time_ms = 0
     if found.snapshot is not None:
         # Use at least index 1, so that other nodes need the snapshot and are sent it.

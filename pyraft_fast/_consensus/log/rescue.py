@@ -3,7 +3,8 @@
 Raft has no safe way to continue then. Entries that only the lost nodes had are gone, and the
 survivor's uncommitted entries may or may not have been acknowledged. So an operator decides. This
 module keeps every entry and treats it as committed. The result is a new cluster with a new id,
-which old members cannot disturb (`identity.judge_hello` refuses them).
+which old members cannot disturb (`identity.judge_hello` refuses them). It records the old one as
+its parent.
 
 The old files carry the old id, so a new snapshot and log are written to a staging folder. Entries
 keep their indexes, terms, times and payloads. In membership entries the cluster id changes, and any
@@ -226,8 +227,7 @@ def plan(survivor: Survivor, cluster: int, addr: str) -> list[Membership]:
     In the last, this node is the only member, a voter at `addr`, and all others are removed.
     """
     identity = survivor.identity
-    removed = tuple(n for n in survivor.membership.removed if n != identity.incarnation)
-    now = survivor.membership._replace(cluster=cluster, removed=removed, bootstrap=0)
+    now = _adapted(survivor.membership, identity, cluster)._replace(bootstrap=0)
     steps: list[Membership] = []
     if survivor.me is None and (other := now.get(identity.nid)) is not None:
         now = _without(now, other)  # another node that took this one's name
@@ -324,7 +324,7 @@ def _write_snapshot(survivor: Survivor, cluster: int, stage: str, disk: Disk) ->
         return
     meta = found.meta._replace(cluster=cluster)
     if meta.membership:
-        membership = _adapted(meta.membership, survivor.identity, cluster)
+        membership = _adapted(Membership.decode(meta.membership), survivor.identity, cluster)
         meta = meta._replace(membership=membership.encode())
     path = names.joined(stage, os.path.basename(found.path))
     snapshots.write_snapshot(path, meta, snapshots.read_items(found.path, disk), disk)
@@ -380,19 +380,18 @@ def _copy_entries(
 def _for_cluster(entry: Entry, me: LogIdentity, cluster: int) -> Entry:
     if entry.kind != KIND_CONFIG:
         return entry
-    membership = _adapted(entry.payload, me, cluster)
+    membership = _adapted(Membership.decode(entry.payload), me, cluster)
     return Entry.make(entry.kind, entry.index, entry.term, entry.time_ms, membership.encode())
 
 
-def _adapted(payload: bytes, me: LogIdentity, cluster: int) -> Membership:
+def _adapted(old: Membership, me: LogIdentity, cluster: int) -> Membership:
     """Adapt a past membership to the new cluster.
 
     Any tombstone for this node is dropped. Otherwise a new node that had replayed the log up to
     here would tell its leader that it was removed.
     """
-    old = Membership.decode(payload)
     removed = tuple(number for number in old.removed if number != me.incarnation)
-    return old._replace(cluster=cluster, removed=removed)
+    return old._replace(cluster=cluster, removed=removed, ancestors=old.lineage)
 
 
 def _write_mark(disk: Disk, folder: str, nid: str, backup: str) -> None:

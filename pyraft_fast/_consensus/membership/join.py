@@ -11,6 +11,7 @@ many there will be, so the user has to (`expect`).
 Nodes that were given a backup are preferred as founders, and must all have the same backup. It is
 used only for a new cluster. A node that finds an existing cluster gets its data from there. So
 nodes without a backup found no cluster while they are probed by an unlisted node that has one.
+A node that `restore` has prepared exits if it finds a cluster that its backup came from.
 
 `decide` is the rule as a pure function. `Joiner` does the probing and acts on the decision.
 """
@@ -20,7 +21,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta, Struct, structs
@@ -272,12 +273,16 @@ class Joiner:
         if entry not in self._ensemble and len(self._ensemble) < MEMBERS_MAX:
             self._ensemble.append(entry)
 
-    async def run(self, refusal: StartError | None = None) -> Join | Bootstrap:
+    async def run(
+        self, refusal: StartError | None = None, forbidden: Collection[int] = ()
+    ) -> Join | Bootstrap:
         """Return Join once a cluster has accepted this node, or Found if it should create one.
 
         Raises StartError if a cluster refuses it permanently. A node that must not take part in
         creating a cluster passes `refusal`, which is raised once all listed nodes turn out to be
         new. It keeps its list to itself, so that they cannot create one either.
+
+        It also raises StartError if the list leads to one of the `forbidden` clusters.
         """
         while True:
             answers, given = await self._ask_all()
@@ -296,6 +301,8 @@ class Joiner:
             if isinstance(verdict, Bootstrap):
                 return verdict
             if isinstance(verdict, Join):
+                if verdict.cluster in forbidden:
+                    raise _refuse_ancestor(verdict)
                 reason = await self._join(verdict)
                 if not reason:
                     return verdict
@@ -394,6 +401,15 @@ class Joiner:
     def _why(self, silent: Sequence[str]) -> str:
         whys = [self._silent[address] for address in silent if address in self._silent]
         return f" ({'; '.join(whys[:WHYS_MAX])})" if whys else ""
+
+
+def _refuse_ancestor(found: Join) -> StartError:
+    return StartError(
+        f"this node was restored from data of cluster {found.cluster:016x}, which still runs at "
+        f"{', '.join(found.addresses)}, and does not join it. For a separate cluster, take those "
+        "nodes out of -e or `members`. To replace that cluster, stop its nodes and move their "
+        "folders away. To join it, use an empty folder"
+    )
 
 
 def join_args(cluster: int, me: Identity | ProbeReply, overwrites: bool) -> dict[str, object]:

@@ -11,12 +11,11 @@ from typing import Annotated, Final, TypeAlias
 
 from msgspec import Meta, Struct
 
-from pyraft_fast._limits import DIGESTS_BYTES_MAX
+from pyraft_fast._limits import DIGESTS_BYTES_MAX, INCARNATION_MAX
 from pyraft_fast._security.secrets import CODE_BYTES, NONCE_BYTES
 from pyraft_fast._serialization import Unsigned
 
 MAGIC: Final = "pyraft-fast peer"
-INCARNATION_MAX: Final = 2**32 - 1
 
 Incarnation: TypeAlias = Annotated[int, Meta(ge=0, le=INCARNATION_MAX)]
 Offset: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]

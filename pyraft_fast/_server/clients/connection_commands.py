@@ -89,6 +89,7 @@ def _identity(connection: Connection) -> dict[str, object]:
         "node": front.host.nid,
         "members": len(members.members),
         "serving": int(front.proposer.serving),
+        "ancestors": [f"{ancestor:016x}" for ancestor in members.ancestors],
     }
 
 

@@ -1,13 +1,14 @@
 """The membership as the serving process sees it.
 
-The payload of a membership entry is `[cluster, [[nid, addr, incarnation, role], ...], removed
-incarnations, bootstrap]` in msgpack.
+The payload of a membership entry is `[cluster, [[nid, addr, incarnation, role], ...], ancestors
+and removed incarnations, bootstrap]` in msgpack. `_raft.membership` explains the fields.
 """
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from pyraft_fast._limits import INCARNATION_MAX
 from pyraft_fast._serialization import convert, unpackb
 
 
@@ -26,6 +27,7 @@ class Members(NamedTuple):
     cluster: int
     members: tuple[MemberInfo, ...]
     removed: tuple[int, ...]
+    ancestors: tuple[int, ...] = ()  # the clusters that it was made from, with its parent last
 
 
 NOBODY = Members(0, (), ())
@@ -36,4 +38,7 @@ def read_members(payload: bytes) -> Members:
     """Decode a membership payload, which may be empty. Raises ProtocolError if it is malformed."""
     if not payload:
         return NOBODY
-    return Members(*convert(unpackb(payload), _LAYOUT, "a membership entry")[:3])
+    cluster, members, former, _ = convert(unpackb(payload), _LAYOUT, "a membership entry")
+    removed = tuple(number for number in former if number <= INCARNATION_MAX)
+    ancestors = tuple(number for number in former if number > INCARNATION_MAX)
+    return Members(cluster, members, removed, ancestors)

@@ -26,6 +26,7 @@ from pyraft_fast._server.sharding.siblings import PORT_STEP, VARIABLE, shifted
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OS_DISK
 from pyraft_fast._storage.manifest import remains
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.segments import is_blank
 from pyraft_fast.errors import ConfigError, StartError, StorageError
 
@@ -33,6 +34,7 @@ logger = get_logger(__name__)
 
 PAUSE_SECONDS_MAX: Final = 30.0  # before a node that has failed starts again
 SIGNAL_SECONDS: Final = 0.5  # before we see a signal that went to another thread
+RESTORE_POLL_SECONDS: Final = 0.1
 PER_GROUP: Final = ("group_number", "group_seeds", "folder", "bind", "tls_port", "http")
 
 
@@ -50,6 +52,11 @@ def _was_used(folder: str, nid: str) -> bool:
         return True
     except OSError:
         return False
+
+
+def _is_restoring(folder: str, nid: str) -> bool:
+    """Whether `restore` has prepared group 0, and its node has no cluster yet."""
+    return os.path.exists(NodeFile.RESTORE.path(folder, nid)) and not _was_used(folder, nid)
 
 
 def _check(argv: Sequence[str], args: argparse.Namespace) -> None:
@@ -129,7 +136,9 @@ def launch(argv: Sequence[str], args: argparse.Namespace) -> int:
 
     nodes: dict[int, subprocess.Popen[bytes]] = {}
     try:
-        _supervise(nodes, len(commands), start, awaited)
+        _supervise(
+            nodes, len(commands), start, awaited, lambda: _is_restoring(args.folder, args.nid)
+        )
     finally:
         failed = [node.returncode for node in nodes.values() if node.poll()]
         for node in nodes.values():
@@ -144,6 +153,7 @@ def _supervise(
     count: int,
     start: Callable[[int], subprocess.Popen[bytes]],
     awaited: set[signal.Signals],
+    is_restoring: Callable[[], bool],
 ) -> None:
     """Keep `nodes` running until a signal arrives, one is shut down, or that of group 0 ends."""
     due = dict.fromkeys(range(count), 0.0)  # when each missing node starts
@@ -152,6 +162,11 @@ def _supervise(
     while True:
         now = time.monotonic()
         for number in [number for number, at in due.items() if at <= now]:
+            # Only group 0 can tell whether -e leads to the cluster that its backup came from. The
+            # other groups have empty folders, and would join that cluster's groups meanwhile.
+            if number and is_restoring():
+                due[number] = now + RESTORE_POLL_SECONDS
+                continue
             nodes[number], started[number] = start(number), now
             del due[number]
         caught = take_signal(awaited, min([now + SIGNAL_SECONDS, *due.values()]) - now)

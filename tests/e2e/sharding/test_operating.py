@@ -82,6 +82,22 @@ def test_groups_flag_divides_an_existing_cluster(tmp_path):
         node.cleanup()
 
 
+def test_no_group_of_a_restored_host_joins_production(tmp_path):
+    production = Node("1", tmp_path / "production", free_ports(4)).start("--groups", "2")
+    drill, backup = Node("drill", tmp_path / "drill", free_ports(4)), tmp_path / "backup"
+    try:
+        eventually(lambda: len(ask(production, "CLUSTER", "SLOTS")) == 2, what=production.text)
+        assert tool("backup", production.addr, backup).returncode == 0
+        assert tool("restore", backup, "-i", "drill", "--dir", drill.folder).returncode == 0
+        assert drill.start("--groups", "2", "-e", production.addr).process.wait(60) == 1
+        assert "does not join it" in drill.text() and not (drill.folder / "group-1").exists()
+        drill.start("--groups", "2")
+        eventually(lambda: len(ask(drill, "CLUSTER", "SLOTS")) == 2, what=drill.text)
+    finally:
+        production.cleanup()
+        drill.cleanup()
+
+
 def test_acl_load_covers_the_machine_or_names_the_group_that_it_missed(tmp_path, secret):
     file, node = tmp_path / "users.acl", Node("1", tmp_path / "node", free_ports(4))
 
