@@ -3,9 +3,17 @@
 An address may lead to another cluster at any time, for example after its node has lost its files.
 So every greeting asks for the node's identity, and a client skips the nodes of other clusters.
 
-A restore also makes another cluster, which clients must follow. They do so when most of their
-addresses lead to it, unless their own cluster still serves. A silent address is no vote for a
-change, since it may only be cut off.
+`restore` and `recover` also make another cluster, which clients must follow. Such a *descendant*
+names its ancestors. A staging copy is a descendant too, so the addresses that the program has
+*given* decide, and not those that the client has *learned* from its cluster:
+
+    given            learned
+    new              old old old     follow: a name was pointed at the restored cluster
+    new  --   --                     follow: one survivor was recovered
+    new  old  --                     stay: a staging copy may have got a member's address
+
+A wiped development cluster names no ancestors, and neither does a node of release 0.9. Clients
+follow those when most of their addresses lead there, unless their own cluster still serves.
 """
 
 from __future__ import annotations
@@ -31,14 +39,17 @@ class NodeIdentity(NamedTuple):
     nid: str
     member_count: int
     is_serving: bool = False  # it knows a leader
+    ancestors: tuple[str, ...] = ()  # the Raft clusters that `group` was made from
 
     @classmethod
     def from_hello(cls, reply: Any) -> NodeIdentity | None:
         """Read the reply to `IDENTIFY`. None if the node has no cluster, or does not say."""
         if not isinstance(reply, dict) or not reply.get("cluster"):
             return None
-        is_serving = bool(reply["serving"])
-        return cls(reply["cluster"], reply["group"], reply["node"], reply["members"], is_serving)
+        is_serving, ancestors = bool(reply["serving"]), tuple(reply.get("ancestors", ()))
+        return cls(
+            reply["cluster"], reply["group"], reply["node"], reply["members"], is_serving, ancestors
+        )
 
     @classmethod
     def from_info(cls, text: str) -> NodeIdentity | None:
@@ -59,12 +70,18 @@ class KnownCluster:
 
     def __init__(self, *ids: str) -> None:
         self.ids = set(ids)
+        self.groups = set(ids)  # its Raft clusters, by which descendants name it
+        self.ancestors: set[str] = set()
 
     def recognizes(self, node: NodeIdentity) -> bool:
-        """Whether a node belongs to it. A cluster that becomes group 0 gets a second id."""
-        if node.group in self.ids:
+        """Whether a node belongs to it. If so, remember what the node says about it."""
+        if node.group in self.ids:  # a cluster that becomes group 0 gets a second id
             self.ids.add(node.cluster)
-        return node.cluster in self.ids
+        if node.cluster not in self.ids:
+            return False
+        self.groups.add(node.group)
+        self.ancestors.update(node.ancestors)
+        return True
 
 
 class ClusterBinding:
@@ -98,25 +115,21 @@ class ClusterBinding:
         given: Collection[Address],
         known: Collection[Address],
     ) -> None:
-        """Change to the cluster of `node` if most of the `known` addresses lead to it.
+        """Change to the cluster of `node` if it has replaced this client's.
 
-        After a restore on other hosts, the addresses that the client has learned are dead. So most
-        of the `given` ones are enough, if no node of the old cluster answers.
+        `known` holds both the `given` addresses and the learned ones.
         """
         before = self.cluster
-        own_nodes = [one for one in census.values() if before.recognizes(one)]
         if self._is_fixed or before.recognizes(node):
             return
-        # Then its other members have moved. A lone node proves nothing, since it always serves.
-        if any(one.is_serving and one.member_count > 1 for one in own_nodes):
-            return
-        has_most_given = not own_nodes and majority(census, given) == node.cluster
-        if has_most_given or majority(census, known) == node.cluster:
+        if _is_successor(before, node, census, given) or _wins_vote(
+            before, node, census, given, known
+        ):
             self.cluster = KnownCluster(node.cluster)
             self._warned.clear()
             logger.warning(
-                "this client changes from cluster %s to cluster %s, to which most of its addresses "
-                "lead now, as after a restore. Its earlier writes may be missing there",
+                "this client changes from cluster %s to cluster %s, to which its addresses lead "
+                "now, as after a restore. Its earlier writes may be missing there",
                 min(before.ids),
                 node.cluster,
             )
@@ -131,6 +144,55 @@ class ClusterBinding:
                 member,
                 node.cluster,
             )
+
+
+def _is_successor(
+    own: KnownCluster, node: NodeIdentity, census: Census, given: Collection[Address]
+) -> bool:
+    """Whether the cluster of `node` is related to `own`, and has taken over the given addresses."""
+    answers = [census[address] for address in given if address in census]
+    if {answer.cluster for answer in answers} != {node.cluster}:
+        return False
+
+    # Of a restored cluster's groups, only group 0 has ancestors.
+    ancestors = {ancestor for answer in answers for ancestor in answer.ancestors}
+    if ancestors & own.groups:
+        return True
+
+    # Operators also go back to the parent, or restore its backup once more. Two accidents look
+    # similar, so this takes more evidence. An old host may return without its majority. And a
+    # node that loses its disk while it still has -l may found a sibling, in which it is alone.
+    is_ancestor = any(answer.group in own.ancestors for answer in answers)
+    is_sibling = bool(ancestors & own.ancestors) and node.member_count > 1
+    is_established = node.is_serving and majority(census, given) == node.cluster
+    return (is_ancestor or is_sibling) and is_established
+
+
+def _wins_vote(
+    own: KnownCluster,
+    node: NodeIdentity,
+    census: Census,
+    given: Collection[Address],
+    known: Collection[Address],
+) -> bool:
+    """Whether `own` has stopped serving, and most addresses lead to the cluster of `node`.
+
+    A silent address is no vote for a change, since it may only be cut off.
+    """
+    own_nodes = {address: one for address, one in census.items() if own.recognizes(one)}
+    # A lone node proves nothing, since it always serves.
+    if any(one.is_serving and one.member_count > 1 for one in own_nodes.values()):
+        return False
+
+    # Learned addresses never outvote a given one. Nor do the lost hosts of a recovered cluster
+    # outvote its survivor, if they return.
+    has_most_given = majority(census, given) == node.cluster
+    is_own_given = any(address in own_nodes for address in given)
+    if is_own_given and (not has_most_given or node.group in own.ancestors):
+        return False
+
+    # If the new cluster is on other hosts, the learned addresses are dead, and do not count.
+    return (has_most_given and not own_nodes) or majority(census, known) == node.cluster
 
 
 def majority(census: Census, addresses: Collection[Address]) -> str:

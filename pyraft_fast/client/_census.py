@@ -58,7 +58,8 @@ def take_census(
 ) -> Census:
     """Ask the addresses that have not `answered` yet, all at once, until a majority agrees.
 
-    A majority for another cluster is not enough, since the client's own may still serve.
+    A majority for another cluster is not enough, since the client's own may still serve. A
+    majority for its own must include a given address, or a slow one would be taken for dead.
     """
     own_ids = state.binding.cluster.ids
     census = dict(answered)
@@ -83,7 +84,8 @@ def take_census(
             if node is not None:
                 census[address] = node
             leading = majority(census, addresses)
-            if leading and (leading in own_ids or not own_ids):
+            is_given = any(census[at].cluster == leading for at in state.given if at in census)
+            if leading and (not own_ids or (leading in own_ids and is_given)):
                 break
     return census
 

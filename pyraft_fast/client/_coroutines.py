@@ -195,8 +195,8 @@ class ClusterSender(Sender):
             call.carrier = OwnLine(self._spawn(call, self._wait(call, key)))
         elif (line := self._ready(key)) is not None:
             self._send_on(line, call)
-            if key[0].claim_refresh(time.monotonic()):
-                self._refresh(key[0], line.member)
+            for address in key[0].claim_refresh(line.member, time.monotonic()):
+                self._refresh(key[0], address)
         else:
             self._spawn(call, self._connect_and_send(call, key))
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterable, Sequence
 from copy import copy
-from itertools import chain
+from itertools import chain, cycle
 from math import inf
 from typing import Any, Final, TypeAlias
 
@@ -142,6 +142,8 @@ class ClusterState:
         ]
         self.clock = ClusterClock()
         self._refresh_at = inf
+        self._given_in_turn = cycle(self.given)
+        self._has_left_given = False  # it has failed over to a learned address since the refresh
         self.map = GroupMap(group)
         self.number: int | None = None  # of the group that this stands for
         self._forget()
@@ -223,16 +225,17 @@ class ClusterState:
         self._refresh_at = received + REFRESH_SECONDS
         return replies[count:] == ["OK"]
 
-    def claim_refresh(self, now: float) -> bool:
-        """Whether the caller should greet its member again, on a spare connection.
+    def claim_refresh(self, member: Address, now: float) -> Sequence[Address]:
+        """The addresses that a caller who uses `member` should greet now, on spare connections.
 
         Only a greeting lists the members. Without this, a client whose own node is the last one to
-        be replaced would know none of the new addresses.
+        be replaced would know none of the new addresses. And a client that uses a learned address
+        would never notice that its given ones lead to a restored cluster.
         """
-        if now < self._refresh_at:
-            return False
-        self._refresh_at = now + REFRESH_SECONDS
-        return True
+        if now < self._refresh_at and not self._has_left_given:
+            return ()
+        self._refresh_at, self._has_left_given = now + REFRESH_SECONDS, False
+        return [member] if member in self.given else [member, next(self._given_in_turn)]
 
     def may_reuse(self, cluster: object) -> bool:
         """Whether a connection whose greeting has found `cluster` can take the next attempt."""
@@ -285,6 +288,8 @@ class ClusterState:
             members = self.members
             at = members.index(member) + 1 if member in members else 0
             self.current = members[at % len(members)]
+            if member in self.given and self.current not in self.given:
+                self._has_left_given = True
             if at == len(members) and self.number is not None:
                 self.map.doubted.add(self.number)  # it may have other members by now, or be gone
 

@@ -194,9 +194,9 @@ class Client(BaseClient):
             self._drop(line)
         else:
             self._free[key].append(line)
-            if group.claim_refresh(now):
+            for address in group.claim_refresh(line.member, now):
                 seconds = min(REFRESH_WAIT_SECONDS, operation.left(time.monotonic()))
-                self._greet(group, line.member, seconds)
+                self._greet(group, address, seconds)
         return operation.read(reply, line.is_packed), False
 
     def _receive(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import threading
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,6 +17,7 @@ from pyraft_fast.client import Client, _census
 from pyraft_fast.client._addresses import read_members
 from pyraft_fast.client._base import OneCluster
 from pyraft_fast.client._binding import ClusterBinding, NodeIdentity, favourite
+from pyraft_fast.client._rules import REFRESH_SECONDS, ClusterState
 from pyraft_fast.errors import ClusterDown, TryAgain, Uncertain
 from tests.unit.client.proxy import Proxy
 from tests.unit.client.ways import WAYS
@@ -148,6 +150,83 @@ def test_a_change_needs_most_addresses(answers: str, given_count: int, cluster: 
     binding = ClusterBinding("o")
     binding.reconsider(census[ADDRESSES[0]], census, ADDRESSES[:given_count], ADDRESSES)
     assert binding.cluster.ids == {cluster}
+
+
+# The client's own cluster, its parent, child, grandchild and sibling, and an unrelated one.
+ANCESTORS = {"o": "p", "p": "", "c": "po", "g": "poc", "s": "p", "u": ""}
+
+
+def relative(letter: str, nid: str, member_count: int = 3) -> NodeIdentity:
+    """A node of one of those clusters. It serves if the letter is a capital."""
+    name = letter.lower()
+    return NodeIdentity(name, name, nid, member_count, letter.isupper(), tuple(ANCESTORS[name]))
+
+
+@pytest.mark.parametrize(
+    "given, learned, cluster",
+    [
+        ("C", "OO", "c"),  # a name was pointed at the restored cluster
+        ("G", "OO", "g"),
+        ("C--", "", "c"),  # a survivor was recovered
+        ("Co-", "", "o"),  # a staging copy has a member's address
+        ("CCO", "", "o"),
+        ("CU-", "", "o"),
+        ("-", "C-", "o"),
+        ("o", "CC", "o"),
+        ("U", "OO", "o"),
+        ("P", "OO", "p"),  # the name was pointed back
+        ("p", "OO", "o"),  # an old host has returned
+        ("P--", "", "o"),
+        ("PPo", "", "o"),
+        ("S", "OO", "s"),  # the same backup was restored again
+    ],
+)
+def test_given_addresses_decide_between_relatives(given: str, learned: str, cluster: str) -> None:
+    answers = zip(ADDRESSES, given + learned, strict=True)
+    census = {at: relative(letter, str(at)) for at, letter in answers if letter != "-"}
+    binding = ClusterBinding("o")
+    assert binding.cluster.recognizes(relative("O", "1"))
+    other = next(node for node in census.values() if node.cluster != "o")
+    binding.reconsider(other, census, ADDRESSES[: len(given)], ADDRESSES)
+    assert binding.cluster.ids == {cluster}
+
+
+def test_a_client_skips_a_node_that_has_loaded_the_old_backup_again() -> None:
+    nodes = relative("S", "1", member_count=1), relative("O", "2"), relative("O", "3")
+    binding = ClusterBinding("o")
+    assert binding.cluster.recognizes(nodes[1])
+    binding.reconsider(nodes[0], dict(zip(ADDRESSES, nodes, strict=True)), ADDRESSES[:1], ADDRESSES)
+    assert binding.cluster.ids == {"o"}
+
+
+def test_a_descendant_names_a_cluster_with_groups_by_its_first_group() -> None:
+    binding, node = ClusterBinding("all"), relative("C", "1")
+    assert binding.cluster.recognizes(NodeIdentity("all", "o", "1", 3))
+    binding.reconsider(node, {ADDRESSES[0]: node}, ADDRESSES, ADDRESSES)
+    assert binding.cluster.ids == {"c"}
+
+
+def test_a_census_waits_for_the_given_address_that_would_keep_the_client(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    staging, slow, *learned = (Address("127.0.0.1", port) for port in range(5010, 5060, 10))
+    state = ClusterState([str(staging), str(slow)])
+    state.binding = ClusterBinding("o")
+    monkeypatch.setattr(_census, "identify", lambda _, address: relative("O", str(address)))
+    monkeypatch.setattr(threading.Thread, "start", threading.Thread.run)  # answers come in order
+    assert slow in _census.take_census(
+        state, [staging, *learned, slow], {staging: relative("C", "1")}, 1
+    )
+
+
+def test_a_client_at_a_learned_address_keeps_checking_the_given_one() -> None:
+    given, learned, _ = ADDRESSES
+    state = ClusterState(str(given))
+    state.members = ADDRESSES
+    state.leave(given)
+    assert given in state.claim_refresh(learned, 0)
+    assert not state.claim_refresh(learned, 1)
+    assert given in state.claim_refresh(learned, REFRESH_SECONDS)
 
 
 @pytest.mark.parametrize("member_count, cluster", [(3, "o"), (1, "n")])
