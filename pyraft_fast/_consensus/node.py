@@ -470,7 +470,13 @@ class ConsensusNode:
         last = driver.raft.log.last if keeps_all else ENDLESS
         config = driver.raft.config
         return StartInfo(
-            recovered.start, recovered.before, last, config.lease_ms, config.priority, True
+            recovered.start,
+            recovered.before,
+            last,
+            config.lease_ms,
+            config.priority,
+            True,
+            rollback_detector.home_index(driver.raft, self.identity.addr),
         )
 
     def judge(self, hello: Hello) -> Refusal | None:

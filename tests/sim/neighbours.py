@@ -82,6 +82,15 @@ class Neighbours:
             self.copies.append(twin)
         return self.copies
 
+    def leave_behind(self, moving: Machine) -> Outsider:
+        """Keep a stopped member's files and flags at the address that it is about to leave."""
+        self._watch()
+        old = Outsider(self.simulation, moving, moving.host_ip)
+        old.disk.put_back(moving.disk.copy())
+        old.ensemble = list(moving.ensemble)
+        self.copies.append(old)
+        return old
+
     def keep_restarting(self, twin: Outsider) -> None:
         """Start a copy again and again, as a supervisor would, and kill it now and then."""
         if self.simulation.nemesis.is_over or self.random.random() < 0.1:

@@ -73,20 +73,46 @@ class Announcer:
         self._seeks_demotion = settings.observer  # until it is an observer; a promotion then stands
 
     async def watch_former_address(self) -> None:
-        """Stop a confined node if the same node answers where it was. That proves a copy.
+        """Look for the same node at the address that a confined node has left.
 
-        Copies must not run as a cluster within reach of the original one. They have its id, and
-        would pass its addresses on to their clients, their new members and their other groups.
+        During the move, an answer proves that this node is a copy, and stops it. Copies have the
+        original cluster's id, and would pass its addresses on to their clients, their new members
+        and their other groups.
+
+        After the move, this node may hold writes that the old files lack. An answer then comes
+        from an old host that was started again, and causes only a warning.
         """
-        me = self._me
+        me, reported = self._me, ""
         while self._relocation.is_confined:
-            address = self._relocation.former_address
-            for found in await _probe_all(address, Probe(), self._host.auth):
-                is_same = (found.cluster, found.incarnation) == (me.cluster, me.incarnation)
-                if is_same and found.addr != me.addr:
-                    self._host.crash(RunsTwice(twice(me.nid, found.addr, me.addr)))
-                    return
+            address = await self._find_double()
+            if address and not self._is_move_recorded():
+                self._host.crash(RunsTwice(twice(me.nid, address, me.addr)))
+                return
+            if address and address != reported:
+                self._host.log(
+                    logging.WARNING,
+                    f"node {me.nid} has moved to {me.addr}, but also runs at {address}, on its "
+                    "files from before the move. Stop that one and delete its folder, or its "
+                    "clients may use outdated data. If that one is the original, stop this copy "
+                    "instead, and make a separate cluster with `pyraft-fast restore`",
+                )
+            reported = address
             await asyncio.sleep(AGAIN_SECONDS)
+
+    async def _find_double(self) -> str:
+        """The address of a second process that answers as this node where it was, or ""."""
+        me = self._me
+        for found in await _probe_all(self._relocation.former_address, Probe(), self._host.auth):
+            is_same = (found.cluster, found.incarnation) == (me.cluster, me.incarnation)
+            if is_same and found.addr != me.addr:
+                return found.addr
+        return ""
+
+    def _is_move_recorded(self) -> bool:
+        # A majority may have committed the entry although this node does not know that, above all
+        # after a restart. So it counts from the moment that a leader has put it into this log.
+        member = self._raft.membership.get(self._me.nid)
+        return member is not None and member.addr == self._me.addr
 
     async def run(self) -> None:
         """Announce this node's address, and keep looking for unreachable members.

@@ -13,6 +13,9 @@ The confinement ends when there is nothing left to protect:
 
 A small file makes it outlast a restart. Two copies of three can record their own new addresses, and
 would otherwise go on to dial the third original.
+
+So the confinement can last as long as one member is switched off. The move itself ends earlier,
+when the cluster has recorded this node's address; see `Announcer.watch_former_address`.
 """
 
 from __future__ import annotations
@@ -51,15 +54,20 @@ class Relocation:
         match await loop.run_in_executor(None, read_small, self._path, self._disk):
             case [recorded_owner, dict(former)] if recorded_owner == owner:
                 self._former, self._has_file = former, True
-            case _ if me and me.incarnation == incarnation and me.addr != self._settings.addr:
-                self._former = {member.nid: member.addr for member in membership.members}
+        is_moving = False
+        if me and me.incarnation == incarnation and me.addr != self._settings.addr:
+            # These may be the files of a node that is still confined after an earlier move. If
+            # they are a copy, its original runs at the latest address, and not at the first one.
+            former = self._former or {member.nid: member.addr for member in membership.members}
+            self._former, is_moving = {**former, me.nid: me.addr}, True
+
         others = self._former.keys() - {self._settings.nid}
         # Lists often leave out the observers, and so do copies.
         other_count = len(others & {voter.nid for voter in membership.voters}) or len(others)
         self.is_confined = other_count > 0 and await _lists_all(self._settings, other_count)
-        if self.is_confined and not self._has_file:
+        if self.is_confined and is_moving:
             value = [owner, self._former]
-            self._has_file = await loop.run_in_executor(
+            self._has_file |= await loop.run_in_executor(
                 None, write_small, self._path, value, self._disk
             )
 

@@ -15,6 +15,16 @@ If two copies run, the one at the address in the membership stays. That need not
 no message says which is which. A copy of live files knows the latest start, and can pass for a
 restart until the original is heard from. The leader catches it when it asks to change its address
 (`Control`).
+
+Start numbers cannot decide between a moved node and its old host, because that gets a higher one
+each time its supervisor starts it. The log can, so a greeting says at which index the caller's
+address was valid:
+
+    index      ... 40 ... 57 ... 90
+    node 2 at      old    new    new
+
+A member that has committed entry 90 refuses a call from the old host, whose files end at 40. One
+that was switched off at 40 may accept it, but does not stop the moved node on that account.
 """
 
 from __future__ import annotations
@@ -67,6 +77,13 @@ def term_skip(raft: Raft, start: int) -> int:
     """
     is_restarted_member = raft.term > 1 and len(raft.membership.voters) > 1
     return 1 + start % TERM_SKIP_MAX if is_restarted_member else 0
+
+
+def home_index(raft: Raft, addr: str) -> int:
+    """The commit index, if the cluster has this node at `addr` and no change is open, or else 0."""
+    member = raft.membership.get(raft.nid)
+    is_home = member is not None and member.addr == addr
+    return raft.log.commit if is_home and raft.log.config_index <= raft.log.commit else 0
 
 
 def twice(nid: str, first: str, second: str) -> str:
@@ -140,12 +157,54 @@ class RollbackDetector:
                 f"acknowledged entries up to {seen.held}, but its log ends at {start_info.last}. "
                 f"{WAY_OUT}",
             )
+
+        if refusal is None:
+            refusal = self._judge_old_host(hello, seen)
+        elif self._may_have_missed_move(hello, seen):
+            refusal = Refusal(REFUSED_NODE, twice(caller.nid, seen.addr, caller.addr))
+
         if refusal is None:
             self._seen[caller.incarnation] = PeerHistory(start_info.start, caller.addr, seen.held)
             self._forget_strangers(caller.incarnation)
         elif refusal.code == REFUSED_OLD and self._raft.known.get(caller.nid) == caller.incarnation:
             self._raft.forgot(caller.nid)
         return refusal
+
+    def _other_address(self, caller: Identity) -> str:
+        """The caller's committed address, if it calls from a different one, or else ""."""
+        member = self._raft.committed_membership.get(caller.nid)
+        if member is None or member.incarnation != caller.incarnation:
+            return ""
+        return "" if member.addr == caller.addr else member.addr
+
+    def _judge_old_host(self, hello: Hello, seen: PeerHistory) -> Refusal | None:
+        """Refuse a caller whose files date from before the node's move."""
+        caller, start_info = hello.caller, hello.start_info
+        moved_to = self._other_address(caller)
+        if not (moved_to and 0 < start_info.home_index < self._raft.log.commit):
+            return None
+
+        # A node may also move back before it has received the entry about its move. Its files
+        # then know the start that we saw last. We may have missed that start while the leader
+        # has seen it, so the refusal does not stop the caller.
+        if seen.start and seen.start in (start_info.before, start_info.start):
+            return None
+        return Refusal(
+            REFUSED_NODE,
+            f"node {caller.nid} has moved to {moved_to}, and the files at {caller.addr} are from "
+            f"before that. {CHOOSE_ONE}",
+        )
+
+    def _may_have_missed_move(self, hello: Hello, seen: PeerHistory) -> bool:
+        """Whether the process that this node has accepted may be the caller's old host."""
+        recorded, index = self._other_address(hello.caller), hello.start_info.home_index
+        if not (index and recorded and recorded == seen.addr):
+            return False
+
+        # A majority of old hosts continues the old log, so an observer that follows them may be
+        # ahead and still wrong. It leaves the decision to the voters.
+        me = self._raft.membership.get(self._raft.nid)
+        return index > self._raft.log.commit or me is None or not me.is_voter
 
     def _judge_double(
         self, caller: Identity, is_older: bool, linked: Identity, silence: float

@@ -53,6 +53,7 @@ class StartInfo(NamedTuple):
 
     Start numbers increase and are never reused.
     `last` is ENDLESS in sync modes that may lose acknowledged entries, which disables that check.
+    `home_index` is a committed index at which the cluster had the node's present address, or 0.
     The remaining fields are those of `PeerSettings`.
     """
 
@@ -62,6 +63,7 @@ class StartInfo(NamedTuple):
     lease_ms: int = 0
     priority: int = DEFAULT_PRIORITY
     commits_alone: bool = False
+    home_index: int = 0
 
 
 class Hello(NamedTuple):
@@ -96,6 +98,7 @@ class _Greeting(Struct):
     lease_ms: Annotated[int, Meta(ge=0, le=ELECTION_TIMEOUT_MS_MAX)] = 0
     priority: Annotated[int, Meta(ge=0, lt=2**31)] = DEFAULT_PRIORITY
     commits_alone: bool | None = None  # every release since 0.5 sends it
+    home_index: Unsigned = 0
 
 
 def read_hello(header: object) -> Hello:

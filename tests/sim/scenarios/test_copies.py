@@ -9,6 +9,7 @@ import pytest
 
 from tests.sim.cluster import Cluster, Node
 from tests.sim.loop import ProcessLoop
+from tests.sim.neighbours import Outsider
 
 
 def wait_known(cluster: Cluster) -> None:
@@ -122,3 +123,57 @@ def test_a_moved_node_passes_over_a_stranger_at_a_listed_address(cluster: Cluste
     cluster.run(2)
     cluster.heal()
     wait_known(cluster)
+
+
+def old_host_of(cluster: Cluster, node: Node) -> Outsider:
+    """Stop a node and give it a new address. Its files also stay on the host that it leaves."""
+    cluster.stop(node)
+    old = cluster.simulation.neighbours.leave_behind(node)
+    cluster.move(node)
+    return old
+
+
+def move_without_the_observer(cluster: Cluster) -> tuple[list[Node], list[Outsider]]:
+    voters = list(cluster.nodes)
+    observer = cluster.add(observer=True)
+    wait_known(cluster)
+    cluster.stop(observer)
+    old_hosts = [old_host_of(cluster, node) for node in voters]
+    for node in voters:
+        cluster.start(node, join=[other for other in voters if other is not node])
+    known = {node.nid: node.addr for node in cluster.nodes}
+    cluster.run_until(lambda: all(node.addresses == known for node in voters))
+    return voters, old_hosts
+
+
+def test_old_hosts_do_not_stop_a_cluster_that_has_moved(cluster: Cluster) -> None:
+    voters, old_hosts = move_without_the_observer(cluster)
+    for old in old_hosts:
+        old.start()
+    cluster.run_until(lambda: all("from before the move" in node.log for node in voters))
+    cluster.kill(*voters)
+    for node in voters:
+        cluster.start(node)
+    cluster.wait_ready(*voters)
+    assert cluster.client(voters[0]).call("incr", "invoice") == 1
+
+
+def test_a_copy_of_a_moved_node_finds_its_original(cluster: Cluster) -> None:
+    move_without_the_observer(cluster)
+    copy = cluster.simulation.neighbours.copy_disks()[-1]
+    copy.start()
+    assert "runs twice" in cluster.run_until(lambda: copy.fatal)
+
+
+def test_an_old_host_stays_out_while_the_moved_node_restarts(cluster: Cluster) -> None:
+    node = cluster.follower()
+    cluster.client(node).call("incr", "invoice")
+    old = old_host_of(cluster, node)
+    cluster.start(node)
+    wait_known(cluster)
+    cluster.stop(node)
+    for _ in range(3):  # as its supervisor would; each start gets a higher number
+        old.start()
+        cluster.run(1.1)
+        old.kill()
+    cluster.wait_ready(cluster.start(node))

@@ -171,3 +171,18 @@ def test_a_greeting_carries_the_start(
     header = hello.header()
     assert encode_frame(FrameType.HELLO, header)
     assert read_hello(header) == hello
+
+
+def test_an_old_host_is_refused_but_a_node_may_move_back() -> None:
+    detector = detector_of()
+    assert code(detector, StartInfo(250, 200, home_index=4), AWAY) == REFUSED_NODE
+    assert code(detector, StartInfo(300, 200, home_index=10), HOME) == ""
+    assert code(detector, StartInfo(500, 400, home_index=4), AWAY) == REFUSED_NODE
+    assert code(detector, StartInfo(600, 300, home_index=4), AWAY) == ""
+
+
+def test_a_member_that_has_missed_a_move_does_not_stop_the_moved_node() -> None:
+    detector = detector_of()
+    assert code(detector, StartInfo(400, 200, home_index=10), HOME) == ""
+    assert code(detector, StartInfo(300, 200, home_index=15), AWAY, linked=HOME) == REFUSED_NODE
+    assert code(detector, StartInfo(300, 200, home_index=4), AWAY, linked=HOME) == REFUSED_TWICE
