@@ -7,14 +7,17 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import Machine, Table, read, write
+from pyraft_fast import Leases, Machine, Table, read, write
+from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.ready import Locks
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
+from tests.sim.cluster import Cluster
 from tests.sim.scene import Scene, call
+from tests.support.thresholds import using
 
 pytestmark = pytest.mark.from_source
 
@@ -32,6 +35,20 @@ class Carts(Machine):
     @read
     def has(self, id: str) -> bool:
         return id in self.carts
+
+
+class Seats(Machine):
+    held: Leases[str, bool]
+
+    @write
+    def take(self, names: list[str], seconds: float) -> None:
+        for name in names:
+            self.held[name] = True
+            self.held.expire(name, seconds)
+
+    @read
+    def taken(self) -> list[str]:
+        return sorted(self.held)
 
 
 class Host(simulated.SimHost):
@@ -111,3 +128,46 @@ def test_a_lease_runs_out_on_time_in_an_idle_cluster(scene: Scene) -> None:
     assert ask(scene, "locks.holder", "backup") is not None
     wait(scene, 0.3)
     assert ask(scene, "locks.holder", "backup") is None
+
+
+def taken_seats(cluster: Cluster) -> list[list[str]]:
+    """What each node answers."""
+    return [cluster.request(node, "seats.taken") for node in cluster.nodes]
+
+
+def test_a_node_that_loads_a_snapshot_from_within_a_pause_gives_the_time_back_too() -> None:
+    with Cluster(machines=[Seats]) as cluster:
+        leader, (successor, node) = cluster.leader(), cluster.followers()
+        cluster.request(leader, "seats.take", ["ann"], LEASE)
+
+        # A new term pauses the leases until its leader's empty entry, which we delay by a second.
+        cluster.pause(successor, which="serving")
+        cluster.client(leader).call("raft", "transfer", successor.nid)
+        cluster.run_until(lambda: ttl_pause.is_paused(node.host.store.databases))
+        cluster.client(node).call("checkpoint")
+        cluster.kill(node)
+        cluster.run(1)
+        cluster.resume(successor)
+        cluster.start(node)
+
+        cluster.run(LEASE - 0.5)
+        cluster.request(successor, "set", "key", "value")  # any entry removes what has expired
+        assert taken_seats(cluster) == [["ann"]] * 3
+        cluster.run(1)
+        assert taken_seats(cluster) == [[]] * 3
+
+
+def test_an_extension_does_not_revive_leases_that_have_ended() -> None:
+    """An entry removes only so many expired items. The rest are still stored, but hidden."""
+    with using({"expired_keys_max": 1}), Cluster(machines=[Seats]) as cluster:
+        leader = cluster.leader()
+        cluster.request(leader, "seats.take", [f"guest {n}" for n in range(20)], 1)
+        cluster.request(leader, "seats.take", ["ann"], LEASE)
+        cluster.run_until(lambda: leader.host.store.removed)
+        assert cluster.request(leader, "seats.taken") == ["ann"]
+
+        # This is how the leader gives back the time that a slow write has taken.
+        link = leader.service.shard.link
+        leader.serving.soon(lambda: link.propose_control([ttl_pause.EXTEND, 5000]))
+        cluster.run(LEASE)
+        assert taken_seats(cluster) == [["ann"]] * 3

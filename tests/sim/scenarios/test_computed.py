@@ -237,6 +237,21 @@ def test_only_the_leader_runs_a_write_and_no_restart_does(cluster: Cluster) -> N
         assert state(cluster, node)["texts"] == {str(at): one for at, one in drawn.items()}
 
 
+def test_a_retry_does_not_run_while_its_first_attempt_is_in_flight(cluster: Cluster) -> None:
+    """If it ran, its entry would be skipped, and all calls behind it would have to run again."""
+    leader = cluster.leader()
+    one, other = cluster.client(leader), cluster.client(leader)
+    words = "raft.once", "session", 1, one.call("raft.clock") + 9000, "shop.draw"
+    cluster.delay(leader, round_trip_seconds=0.1)
+
+    first = one.send(*words)
+    cluster.run_until(lambda: RUNS)
+    retry = other.send(*words)
+
+    assert first.result() == retry.result()
+    assert [("draw", leader.nid)] == RUNS
+
+
 def test_a_write_at_the_leader_takes_one_round_trip(cluster: Cluster) -> None:
     cluster.delay(*cluster.followers(), round_trip_seconds=0.1)
     clients = [cluster.client(cluster.leader()) for _ in range(3)]

@@ -11,7 +11,13 @@ import pytest
 from pydantic import AfterValidator, TypeAdapter
 
 from pyraft_fast import Machine, RaftNode, Timers, read, write
-from pyraft_fast.errors import CommandError, HandlerError, TryAgain, with_class_of_cause
+from pyraft_fast.errors import (
+    CommandError,
+    HandlerError,
+    RaftException,
+    TryAgain,
+    with_class_of_cause,
+)
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from tests.sim.cluster import Cluster
 from tests.support.samples import sample
@@ -130,13 +136,22 @@ def test_the_program_of_a_follower_gets_the_class_and_the_text(kind: str) -> Non
     assert getattr(theirs, "reason", None) == getattr(ours, "reason", None)
 
 
+class OwnTryAgain(RaftException):
+    """Clients see only the code, so they cannot tell this from `TryAgain`."""
+
+    code = "TRYAGAIN"
+
+
+@pytest.mark.parametrize("error", [TryAgain, OwnTryAgain])
 @pytest.mark.parametrize("is_raised", [True, False])
-def test_a_handler_that_has_changed_data_is_not_retried(is_raised: bool) -> None:
+def test_a_handler_that_has_changed_data_is_not_retried(
+    is_raised: bool, error: type[RaftException]
+) -> None:
     def book(node: RaftNode, words: list[str]) -> Any:
         node.data["bills"].extend(words[1:])
         if is_raised:
-            raise TryAgain("no van")
-        return TryAgain("no van")
+            raise error("no van")
+        return error("no van")
 
     with Cluster(prepare=lambda node: node.worker.handler.update(book=[book, "we", 0, 0])) as made:
         client = made.client()

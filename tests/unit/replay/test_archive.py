@@ -309,6 +309,21 @@ def test_log_leaves_out_the_writes_of_a_removed_member(tmp_path: Path) -> None:
     assert "set k" not in command("log", tmp_path)[1]
 
 
+def test_a_restore_refuses_a_node_that_has_a_log_but_no_snapshot_yet(tmp_path: Path) -> None:
+    backup, folder = add_backup(tmp_path, 10), tmp_path / "node"
+    folder.mkdir()
+    wal, _ = Wal.open(str(folder), "1", cluster=7, incarnation=1, segment_bytes=65536)
+    wal.append(HardState(1, "", 1), [entry(1)])
+    wal.sync()
+    wal.close()
+    files = {path: path.read_bytes() for path in folder.iterdir()}
+
+    status, said = command("restore", backup, "-i", "1", "--dir", folder)
+    assert status == 1 and "holds data of node 1, so nothing was changed" in said
+    assert {path: path.read_bytes() for path in files} == files
+    assert not list(folder.glob("*.dat"))
+
+
 def test_a_restore_runs_the_entries_that_a_leader_logs_without_a_session(tmp_path: Path) -> None:
     part = system_command([PART, b"id", 0, b"results"])
     add_backup(tmp_path, 10)

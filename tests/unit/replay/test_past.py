@@ -138,6 +138,23 @@ def test_damage_after_a_snapshot_is_told_with_a_way_out(tmp_path: Path, harm, pl
     assert 200 < find_moment(past, advised, NEVER).last == advised - 1
 
 
+def test_the_way_out_of_a_damaged_log_ends_at_its_last_known_commit(tmp_path: Path) -> None:
+    """The unreadable part may have replaced the entries after that commit, as it has here."""
+    wal = log_in(tmp_path)
+    append(wal, 1, 8)
+    append(wal, 9, 10, commit=8)
+    wal.append(HardState(2, "", 9), [record(9, 2, b"of a new leader")])
+    wal.sync()
+    wal.close()
+    (path,) = tmp_path.glob("*.log")
+    path.write_bytes(path.read_bytes().partition(b"of a new leader")[0])
+
+    past = NodeHistory([str(tmp_path)])
+    with pytest.raises(StorageError, match=r"is cut off .*nearest .*--before-index 9$"):
+        find_moment(past, NEVER, NEVER)
+    assert find_moment(past, 9, NEVER).last == 8
+
+
 def test_files_that_go_meanwhile_can_still_be_read(tmp_path: Path) -> None:
     wal = log_in(tmp_path)
     append(wal, 1, 200)

@@ -177,6 +177,20 @@ def test_watch_gives_the_same_result_after_a_snapshot_or_a_replay(
             assert state(node) == wanted
 
 
+def test_a_snapshot_keeps_a_watch_in_an_empty_database(tmp_path: Path) -> None:
+    """A node without the watch would abort a transaction that the others have run."""
+    log = FakeLog()
+    with running(tmp_path / "a", log) as node, talkers(node.engine.port, 1) as (client,):
+        client.ask("SELECT 3")
+        client.ask("WATCH k")
+        log.snapshot_path = node.engine.checkpoint(None).get()
+        log.snapshot_index = log.snapshots[-1][1]
+        assert not ended(client, "k")
+
+    with running(tmp_path / "b", log) as node, node.client() as client:
+        assert client.ask("SELECT 3", "GET k") == ["OK", "1"]
+
+
 def test_handlers_and_random_numbers_work_in_a_watched_transaction(tmp_path: Path) -> None:
     log = FakeLog()
 

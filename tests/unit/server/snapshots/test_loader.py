@@ -15,7 +15,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.shard import turn
 from pyraft_fast._server.snapshots import loader
-from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from pyraft_fast._storage.snapshot import Meta, verify_snapshot, write_snapshot
 from pyraft_fast.errors import Loading, Uncertain
 from tests.unit.server.fake import (
     INCARNATION,
@@ -101,6 +101,18 @@ def test_no_snapshot_is_written_of_half_loaded_data(
         may_end.set()
         eventually(lambda: node.engine.applied_index == INDEX)
         assert len(node.data) == 2000
+
+
+@pytest.mark.from_source
+def test_a_snapshot_that_is_requested_during_a_load_waits_for_all_the_data(
+    tmp_path: Path, file: str, may_end: threading.Event
+) -> None:
+    with running(tmp_path / "node") as node:
+        install(node, file, ["SET", "a", "1"])
+        saved = node.engine.checkpoint(None)
+        node.in_loop(may_end.set)  # in the loop, so that the request comes first
+        meta = verify_snapshot(saved.get())
+        assert (meta.index, meta.keys) == (INDEX, 2000)
 
 
 @pytest.mark.from_source
