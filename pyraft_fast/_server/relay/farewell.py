@@ -9,7 +9,7 @@ writes of handlers would need another one, so they wait until the server has had
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final
 
 from pyraft_fast._ipc.loop import value_of
@@ -19,11 +19,16 @@ from pyraft_fast._server.process.engine import Engine
 SNAPSHOTS_MAX: Final = 2  # the first may miss the writes that were under way
 POLL_SECONDS: Final = 0.1
 HOLD_SECONDS: Final = 1.5  # that a server may need to end, after its last worker
-EXIT_SECONDS_MAX: Final = 3.0  # that this worker may need to end
 
 
-async def see_off(engine: Engine, worker_pid: int, hang_up: Callable[[], None]) -> None:
-    """Call `hang_up` once the node may be killed. Cancel this if another worker arrives."""
+async def see_off(
+    engine: Engine, worker_pids: Collection[int], hang_up: Callable[[], None]
+) -> None:
+    """Call `hang_up` once the node may be killed. Cancel this if another worker arrives.
+
+    `worker_pids` are the workers that have left the node. The server waits for all of them to exit,
+    however long that takes, and the last one to leave need not be the slowest.
+    """
     engine.hold_handlers(True)
     try:
         if engine.role == "leader" and len(engine.members.members) > 1:
@@ -31,9 +36,8 @@ async def see_off(engine: Engine, worker_pid: int, hang_up: Callable[[], None]) 
         for _ in range(SNAPSHOTS_MAX):
             await value_of(engine.save_for_next_release())
         hang_up()
-        loop = asyncio.get_running_loop()
-        until = loop.time() + EXIT_SECONDS_MAX
-        while is_running(worker_pid) and loop.time() < until:
+
+        while any(map(is_running, worker_pids)):
             await asyncio.sleep(POLL_SECONDS)
         await asyncio.sleep(HOLD_SECONDS)
     finally:

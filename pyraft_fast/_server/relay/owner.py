@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._ipc.loop import soon
-from pyraft_fast._platform import peer_of
+from pyraft_fast._platform import is_running, peer_of
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp
@@ -65,6 +65,7 @@ class Owner:
         self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
         self._farewell: asyncio.Task[None] | None = None
+        self._exiting_pids: set[int] = set()  # of the workers that have said goodbye
         self.note_reload()
 
     def admit(self, client: ClientChannel, code: CodeStamp, request: Request | None) -> bool:
@@ -114,6 +115,8 @@ class Owner:
         if not self.clients:
             return
         self._timer = asyncio.get_running_loop().call_later(STATUS_SECONDS, self.report)
+        # Forget a worker soon after its exit, because another process may get its pid.
+        self._exiting_pids = set(filter(is_running, self._exiting_pids))
         if self._succession is not None:
             self._succession.check_worker_variables()
             self.note_reload()
@@ -137,11 +140,15 @@ class Owner:
             self._is_server_done = True
         if self.resign_if_unused():
             return  # it stays until the node has stopped
+
+        if client.worker is not None:
+            self._exiting_pids.add(client.pid)
         if client.worker is None or self._workers():
             client.hang_up()
             return
         self._end_farewell()
-        self._farewell = client.loop.create_task(see_off(self.engine, client.pid, client.hang_up))
+        farewell = see_off(self.engine, self._exiting_pids, client.hang_up)
+        self._farewell = client.loop.create_task(farewell)
         self._farewell.add_done_callback(lambda _: client.hang_up())
 
     def _end_farewell(self) -> None:

@@ -1,0 +1,30 @@
+"""A dedicated node holds its handlers until its workers have exited."""
+
+import asyncio
+from types import SimpleNamespace
+
+from pyraft_fast._server.relay import farewell
+from pyraft_fast.future import Future
+
+
+def test_handlers_are_held_until_the_slowest_worker_has_exited(monkeypatch):
+    clock, holds, exits_at = SimpleNamespace(now=0.0), {}, {11: 1.0, 12: 600.0, 13: 2.0}
+    saved = Future(("snapshot",))
+    saved.set(True)
+    engine = SimpleNamespace(
+        role="follower",
+        hold_handlers=lambda is_held: holds.update({is_held: clock.now}),
+        save_for_next_release=lambda: saved,
+    )
+
+    async def sleep(seconds):
+        clock.now += seconds
+
+    async def see_off():
+        asyncio.get_running_loop().time = lambda: clock.now
+        await farewell.see_off(engine, [*exits_at], lambda: None)
+
+    monkeypatch.setattr(farewell, "asyncio", SimpleNamespace(**{**vars(asyncio), "sleep": sleep}))
+    monkeypatch.setattr(farewell, "is_running", lambda pid: clock.now < exits_at[pid])
+    asyncio.run(see_off())
+    assert holds[True] == 0 and 601 < holds[False] < 602
