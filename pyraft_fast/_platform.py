@@ -159,6 +159,17 @@ def describe_process(pid: int) -> ProcessInfo:
         return ProcessInfo(int(parent), int(session), is_fork, command.read())
 
 
+def start_of(pid: int) -> bytes:
+    """A text that tells a process from all earlier ones with its pid. Raises OSError."""
+    if not IS_LINUX:
+        return subprocess.run(["ps", "-o", "lstart=", "-p", str(pid)], capture_output=True).stdout
+    with open(f"/proc/{pid}/stat", "rb") as stat:
+        ticks_since_boot = stat.read().rpartition(b")")[2].split()[19]
+    with contextlib.suppress(OSError), open("/proc/sys/kernel/random/boot_id", "rb") as boot:
+        return boot.read() + ticks_since_boot
+    return ticks_since_boot
+
+
 def is_running(pid: int) -> bool:
     """Whether any process has this pid. On Linux, one that only waits to be reaped has ended."""
     try:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.fingerprint import LIBRARY_FOLDERS
+from pyraft_fast._server.relay.pinned_folder import RECORDS_PREFIX
 from pyraft_fast._storage.names import is_node_file
 
 SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
@@ -82,6 +83,8 @@ def _watchable_path(file: object) -> str:
         path = os.path.abspath(os.fsdecode(file))
     except OSError:  # the working directory is gone
         return ""
+    if f"/{RECORDS_PREFIX}" in path:
+        return ""  # Every new worker rewrites its server's record, which is no new release.
     return "" if path.endswith(".pyc") or f"{path}/".startswith(SYSTEM_FOLDERS) else path
 
 

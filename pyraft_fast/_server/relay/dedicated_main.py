@@ -28,6 +28,7 @@ from pyraft_fast._server.relay import family
 from pyraft_fast._server.relay.code_stamp import LoadedFiles
 from pyraft_fast._server.relay.dedicated import POLL_SECONDS, Outcome, Report, Request, send_line
 from pyraft_fast._server.relay.greeter import Greeter
+from pyraft_fast._server.relay.pinned_folder import folder_in_server
 from pyraft_fast._server.relay.program import NotImportable
 from pyraft_fast._server.relay.shared_node import Assignment, SharingHost
 from pyraft_fast._server.relay.succession import Succession
@@ -175,12 +176,15 @@ class DedicatedProcess:
             nodes[position].start()
 
     def _is_wanted(self, node: SharingHost) -> bool:
-        return (node.engine.settings.folder, node.nid) == (self._request.folder, self._request.nid)
+        request, settings = self._request, node.engine.settings
+        folders = os.path.realpath(settings.folder), folder_in_server(settings, request.server_pid)
+        return node.nid == request.nid and os.path.realpath(request.folder) in folders
 
     def _postpone(self, node: SharingHost, start: Callable[..., None]) -> None:
         """Take the place of `start`. The engine asks `remote` whenever the node is used."""
         if self._is_wanted(node):
             self._node = node
+            node.engine.settings.folder = self._request.folder
         self._starts[node] = start
         node.engine.remote = partial(self._start_for_use, node)
 

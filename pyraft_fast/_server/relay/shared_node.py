@@ -44,6 +44,7 @@ from pyraft_fast._server.relay.journal import Journal
 from pyraft_fast._server.relay.links import LocalLink, OwnerLink
 from pyraft_fast._server.relay.own_release import OwnRelease
 from pyraft_fast._server.relay.owner import Owner
+from pyraft_fast._server.relay.pinned_folder import pin_folder
 from pyraft_fast._server.relay.program import NotImportable, describe_program
 from pyraft_fast._server.relay.remote import RemoteNode
 from pyraft_fast._server.relay.succession import Succession
@@ -125,8 +126,10 @@ class SharedNode:
         self._is_dedicated = node.engine.settings.dedicated
         self._code = stamp_code()
         self._release = OwnRelease()
-        self._folder = node.engine.settings.folder
         self._server_pid = family.server_pid()
+        if assignment is None:
+            pin_folder(node, node.engine.settings, self._server_pid)
+        self._folder = node.engine.settings.folder
         self._forsaken: list[object] = []  # what a fork has left us; it must never be finalized
         self._is_child = False
         self._has_started = has_started

@@ -1,0 +1,112 @@
+"""Keeps a node in one folder for as long as its web server runs.
+
+Many sites are deployed into release folders behind a link, and then reloaded. A setting such as
+`--dir data` then leads the new workers to another place than the old ones:
+
+    current -> releases/41     the first workers find    releases/41/data
+    current -> releases/42     after HUP, they'd find    releases/42/data, and start empty
+
+So the first worker records the node's real folder, and later workers use that one. Refusing to
+start would not help: gunicorn would exit, and its supervisor would start it in the empty folder.
+
+The old workers may all be gone before a new one has imported the program, and the server's first
+process runs none of our code. The record is therefore a temporary file. Nobody is left to delete
+it when the server ends, so the next server does that.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import hashlib
+import json
+import os
+import stat
+import tempfile
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._platform import is_running, start_of
+from pyraft_fast._server.host import Host
+from pyraft_fast._storage.names import nids
+
+RECORDS_PREFIX: Final = "pyraft-fast-servers-"  # of the folder with one user's records
+
+
+def pin_folder(node: Host, settings: Settings, server_pid: int) -> None:
+    """Set `settings.folder` to this node's folder in this server, and record it for later workers.
+
+    If the settings lead somewhere else, this logs an error that names both folders.
+    """
+    if server_pid == os.getpid() or not settings.port:
+        return  # There are no later workers, or they could not tell which node is theirs.
+
+    # Links are resolved because a deployment may move them while the node runs.
+    configured = os.path.realpath(settings.folder)
+    settings.folder = folder_in_server(settings, server_pid)
+    if settings.folder != configured:
+        node.log_error(
+            f"the node keeps its data in {settings.folder}, although its folder setting now leads "
+            f"to {configured}. A restart would not find these data, and deleting an old release "
+            "may destroy them. Stop the server, move them to a folder outside of your releases, "
+            "and give --dir (in code: folder=) its absolute path"
+        )
+        return
+
+    try:
+        _write_record(_record_path(settings, server_pid), configured)
+    except OSError as error:
+        node.log_warn(
+            f"cannot record the node's folder, so a reload could change it: {error}. Set TMPDIR to "
+            "a folder that this user can write"
+        )
+
+
+def folder_in_server(settings: Settings, server_pid: int) -> str:
+    """The real path of the folder in which the server has this node's data, or should put them."""
+    with contextlib.suppress(OSError, ValueError):  # There is no record, or the folder is gone.
+        writer_pid, folder = json.loads(_record_path(settings, server_pid).read_bytes())
+        # A process that starts its node again in another folder does that on purpose.
+        if writer_pid != os.getpid() and nids(os.listdir(folder)):
+            return os.path.realpath(str(folder))
+    return os.path.realpath(settings.folder)
+
+
+def _record_path(settings: Settings, server_pid: int) -> Path:
+    """The file for one node of one server. Raises OSError."""
+    # Tests that each run a server with multiprocessing look like the workers of one server, but
+    # must not inherit each other's data.
+    test = os.environ.get("PYTEST_CURRENT_TEST", "")
+    identity = ascii([start_of(server_pid), settings.addr, test])
+    digest = hashlib.sha256(identity.encode()).hexdigest()
+    return _records_folder(tempfile.gettempdir(), os.geteuid()) / f"{server_pid}-{digest}"
+
+
+@cache
+def _records_folder(parent: str, uid: int) -> Path:
+    """Make a folder that only this user can write. Raises OSError."""
+    folder = Path(parent, f"{RECORDS_PREFIX}{uid}")
+    folder.mkdir(mode=0o700, exist_ok=True)
+    found = folder.lstat()
+    is_private = found.st_uid == uid and not found.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+    if not (is_private and stat.S_ISDIR(found.st_mode)):
+        raise PermissionError(f"{folder} is not this user's private folder")
+
+    # systemd deletes temporary files after ten days, except in a folder that a process has locked.
+    with contextlib.suppress(OSError):
+        fcntl.flock(os.open(folder, os.O_RDONLY), fcntl.LOCK_SH | fcntl.LOCK_NB)
+    return folder
+
+
+def _write_record(path: Path, folder: str) -> None:
+    """Replace a record atomically, and delete those of servers that have ended. Raises OSError."""
+    draft = path.with_suffix(f".{os.getpid()}")
+    draft.write_text(json.dumps([os.getpid(), folder]))
+    draft.replace(path)
+
+    for record in path.parent.iterdir():
+        pid = record.name.partition("-")[0]
+        if pid.isdecimal() and not is_running(int(pid)):
+            record.unlink(missing_ok=True)
