@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import codecs
 import os
+import re
 from typing import Final
 
 from pyraft_fast._limits import KIB
@@ -25,6 +26,8 @@ ENCODINGS: Final = {
 }
 # What is left of UTF-16's mark after "$(cat file)": the shell drops only the zero bytes.
 SHELL_MARKS: Final = ("\udcff\udcfe", "\udcfe\udcff")
+# A secret in base64 may begin with "//", so only "#" counts without a space after it.
+COMMENT: Final = re.compile(r"#|(;+|//)(\s|$)")
 
 
 def trim(text: str) -> str:
@@ -32,6 +35,44 @@ def trim(text: str) -> str:
     for mark in (BOM, *SHELL_MARKS):
         text = text.removeprefix(mark)
     return text.strip()
+
+
+def lines_of(text: str) -> list[str]:
+    """The lines that are not blank, each of them trimmed."""
+    return [line for line in map(trim, text.splitlines()) if line]
+
+
+def is_comment(line: str) -> bool:
+    """Whether a trimmed line has the form of a comment."""
+    return COMMENT.match(line) is not None
+
+
+def check_password(password: str) -> list[str]:
+    """Return the warnings about the clients' password, and refuse one that is all comments.
+
+    A password is its file's whole text. We cannot skip a comment in it, because clients that read
+    the same file send all of it.
+    """
+    lines = lines_of(password)
+    comments = [*filter(is_comment, lines)]
+    if len(comments) == len(lines) > 1:
+        raise ConfigError(
+            "the password consists of comment lines, which could be guessed; put the password "
+            "alone into its file or variable"
+        )
+
+    warnings = []
+    if comments and len(password.split()) > 1:  # One word such as "#x7Tq" is an ordinary password.
+        warnings.append(
+            "the password has a line that looks like a comment, but counts as part of it; put the "
+            "password alone into its file or variable"
+        )
+    if password != trim(password):
+        warnings.append(
+            "the password has a line end, spaces or a byte order mark around it; clients may log "
+            "in with or without them"
+        )
+    return warnings
 
 
 def read_bytes(file: str, bytes_max: int) -> bytes:

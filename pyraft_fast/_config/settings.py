@@ -720,7 +720,8 @@ class Settings:
     )
     cluster_secret_file: str | None = _setting(
         "--cluster-secret-file FILE",
-        "secret that authenticates nodes; the first line is used, and all lines are accepted",
+        "secret that authenticates nodes; the first line is used, all are accepted, and "
+        "comments are skipped",
         _file,
         "raft-cluster-secret-file",
     )

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-from pyraft_fast._config.passwords import trim
+from pyraft_fast._config.passwords import check_password
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.certificates import DATES, TRUST, Contexts, NodeContexts
-from pyraft_fast._security.secrets import read_secret
+from pyraft_fast._security.secrets import check_secret
 from pyraft_fast.errors import ConfigError
 
 
 def check_files(settings: Settings) -> list[str]:
     """Return the warnings for a node that starts. Raises ConfigError for unusable files."""
     warnings = []
-    if settings.password is not None and settings.password != trim(settings.password):
-        warnings.append(
-            "the password has a line end, spaces or a byte order mark around it; clients may log "
-            "in with or without them"
-        )
+    if settings.password is not None:
+        warnings += check_password(settings.password)
     if settings.has_secret:
-        read_secret(settings.cluster_secret, settings.cluster_secret_file)
+        warnings += check_secret(settings.cluster_secret, settings.cluster_secret_file)
     if settings.tls_cluster:
         contexts = NodeContexts(settings)
         warnings += contexts.flaws.values()

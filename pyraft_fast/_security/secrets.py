@@ -5,6 +5,9 @@ called node and which of them made it, so it cannot be passed to a third node or
 
 A secret may have several lines. A node uses the first and accepts all of them, which lets an
 operator rotate the secret while any two nodes always have one line in common.
+
+Comment lines are skipped, since anybody could guess "# Ansible managed". A generated secret may
+begin with "#" too, so a line that stands alone is always taken as the secret.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
-from pyraft_fast._config.passwords import read_text, trim
+from pyraft_fast._config.passwords import is_comment, lines_of, read_text
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast.errors import ConfigError
@@ -39,6 +42,8 @@ def watch_secret(what: str, settings: Settings, warn: Callable[[str], None]) -> 
 def _check_successor(old: Secret, new: Secret) -> None:
     """Raise ConfigError if `new` looks like a half-written copy of the secret."""
     for key in set(new) - set(old):
+        if _looks_like_comment(key):
+            raise ConfigError("its file has only a comment; a new secret must not begin like one")
         if any(dropped.startswith(key) for dropped in set(old) - set(new)):
             raise ConfigError("its file is incomplete: it ends in the middle of a secret")
 
@@ -48,9 +53,11 @@ def read_secret(text: str | None, file: str | None) -> Secret:
     if text is None and file is not None:
         text = read_text(file)
     where = "the cluster secret" if file is None else file
-    found = [_encode(trim(line)) for line in (text or "").splitlines() if trim(line)]
+    lines = lines_of(text or "")
+    found = [_encode(line) for line in lines if len(lines) == 1 or not is_comment(line)]
     if not found:
-        raise ConfigError(f"{where} is empty; make a secret with: openssl rand -hex 32")
+        problem = "has only comments" if lines else "is empty"
+        raise ConfigError(f"{where} {problem}; make a secret with: openssl rand -hex 32")
     if min(map(len, found)) < CHARACTERS_MIN:
         raise ConfigError(
             f"{where} has a secret of fewer than {CHARACTERS_MIN} characters, which could be "
@@ -59,6 +66,27 @@ def read_secret(text: str | None, file: str | None) -> Secret:
     if len(found) > LINES_MAX:
         raise ConfigError(f"{where} has more than {LINES_MAX} lines")
     return found
+
+
+def check_secret(text: str | None, file: str | None) -> list[str]:
+    """Return the warnings about the secret that `read_secret` finds. Raises ConfigError."""
+    keys, where = read_secret(text, file), file or "the cluster secret"
+    if _looks_like_comment(keys[0]):
+        return [
+            f"the only line of {where} looks like a comment, but is used as the secret. If it "
+            "could be guessed, replace it on all nodes at once; make a secret with: "
+            "openssl rand -hex 32"
+        ]
+    if len(keys) > 1:  # This also catches a heading in a form that we do not know.
+        return [
+            f"{where} has {len(keys)} secrets, one on each line, and any of them lets a node in; "
+            "keep only one unless you are rotating it"
+        ]
+    return []
+
+
+def _looks_like_comment(key: bytes) -> bool:
+    return is_comment(key.decode("utf-8", "surrogateescape"))
 
 
 def _encode(text: str) -> bytes:

@@ -23,18 +23,18 @@ def test_a_changed_file_counts_and_a_broken_one_does_not(
     file.write_text(f"\n {FIRST} \n")
     settings = Settings("1", "127.0.0.1:5010", cluster_secret_file=str(file))
     secret = watch_secret("secret", settings, lines.append)
-    for text in ("short", FIRST[:20]):
+    for text in ("short", FIRST[:20], "# Ansible managed\n"):
         file.write_text(text)
         assert secret.get() == secret.get() == [FIRST.encode()]
     file.unlink()
     assert secret.get() == [FIRST.encode()]
     assert "No such file" in str(secret.info()["problem"])
-    assert ["the old one stays in use" in line for line in lines] == [True] * 3
+    assert ["the old one stays in use" in line for line in lines] == [True] * 4
     file.write_text(FIRST)
     assert secret.info() == {"name": "secret", "changes": 0, "problem": ""}
     file.write_text(f"{SECOND}\n{FIRST}")
     assert secret.get() == [SECOND.encode(), FIRST.encode()]
-    assert (len(lines), secret.info()["changes"]) == (4, 1)
+    assert (len(lines), secret.info()["changes"]) == (5, 1)
 
 
 def test_refused_files_are_tried_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
