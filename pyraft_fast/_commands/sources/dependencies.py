@@ -18,7 +18,11 @@ Comments, docstrings, layout, the order of definitions and the names of the prog
 count. Nor does the statement that makes the node, since its id and address may stand there.
 Whatever this misses still shows in the handler's outcome.
 
-Agreements hold the checksum, so a change to what counts needs a new level.
+`checksum` covers the set of these pieces, but not which definition has which. If `Trial.fee`
+returns 0 and `Standard.fee` 50, it stays the same when `Student.fee` goes from 50 to 0. So from
+level 10 on, nodes compare `named_checksum`, which counts each definition under its name.
+
+Agreements hold both checksums, so a change to what counts needs a new level.
 """
 
 from __future__ import annotations
@@ -26,12 +30,13 @@ from __future__ import annotations
 import ast
 import builtins
 import copy
+import os
 import re
 import zlib
 from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyraft_fast._commands.fingerprint import package
 from pyraft_fast._commands.sources import changes
@@ -67,6 +72,16 @@ ANY_MODULE: Final = {
 }  # fmt: skip
 # The fields of compound statements that decide whether their bodies run, and with which values.
 HEADER_FIELDS: Final = ("test", "target", "iter", "items", "subject", "pattern", "guard", "type")
+OWN_CODE: Final = "its own code"  # stands for the name of a handler, which does not count
+
+
+class Definition(NamedTuple):
+    """A function, class or assignment that counts. Its place tells it from an identical one."""
+
+    name: str
+    checksum: int
+    path: str
+    line: int
 
 
 class TooMuchSource(Exception):
@@ -79,10 +94,12 @@ class Dependencies:
     def __init__(self, names: Names) -> None:
         self._names = names
         self._checksums: set[int] = set()
+        self._by_name: dict[str, set[int]] = {}
+        self._definitions: set[Definition] = set()
         self.guesses: set[str] = set()  # what counts only because it may matter, for a message
         self._seen: set[Hashable] = set()
         self._counted: set[ast.AST] = set()
-        self._steps: deque[Callable[[], None]] = deque()
+        self._steps: deque[Callable[[], object]] = deque()
         # These come last, because they skip what names have led to anyway.
         self._searches: list[Callable[[], None]] = []
         self._attributes: set[str] = set()
@@ -98,6 +115,22 @@ class Dependencies:
                 search()
             self._follow_names()
         return sum(self._checksums) % (2**32 - 1) + 1
+
+    def named_checksum(self) -> int:
+        """Like `checksum`, but it also changes if a definition takes the source of another."""
+        of_pieces = self.checksum()
+        definitions = sorted((one.name, one.checksum) for one in self._definitions)
+        return zlib.crc32(ascii([of_pieces, definitions]).encode()) or 1
+
+    def checksums_by_name(self) -> dict[str, int]:
+        """A checksum for each name such as `Student.fee`, so that a message can say what differs.
+
+        Call `checksum` first.
+        """
+        sums = {name: sum(checksums) for name, checksums in self._by_name.items()}
+        for definition in self._definitions:  # Several modules may have the same one.
+            sums[definition.name] += definition.checksum
+        return sums
 
     def _follow_names(self) -> None:
         while self._steps:
@@ -139,7 +172,7 @@ class Dependencies:
                 self._searches.append(partial(self._add_wrapping, module.defined_by(node)))
         elif is_wrapped and (call := changes.receiving_call(module, node)):
             self._add_places([(module, call)])
-        self._steps.append(partial(self._add_tree, module, nameless))
+        self._steps.append(partial(self._add_tree, module, nameless, OWN_CODE))
         self._follow_names()
 
     def add_owner(self, module: SourceModule, node: ast.ClassDef) -> None:
@@ -157,11 +190,17 @@ class Dependencies:
         """Count the files of the program that has this module."""
         if self._is_new("files", module):
             self.guesses.add("all of the program's files")
-            self._checksums.add(self._names.files_checksum(module))
+            self._add_checksum(self._names.files_checksum(module), "one of the program's files")
 
-    def add_words(self, words: Iterable[str]) -> None:
-        """Count some ASCII text."""
-        self._checksums.add(zlib.crc32(" ".join(words).encode()))
+    def add_words(self, words: Iterable[str], name: str = OWN_CODE) -> int:
+        """Count some ASCII text, and return its checksum."""
+        checksum = zlib.crc32(" ".join(words).encode())
+        self._add_checksum(checksum, name)
+        return checksum
+
+    def _add_checksum(self, checksum: int, name: str) -> None:
+        self._checksums.add(checksum)
+        self._by_name.setdefault(name, set()).add(checksum)
 
     # Pieces of source
 
@@ -170,12 +209,12 @@ class Dependencies:
         positions = Counter[SourceModule]()
         for module, node in places:
             positions[module] += 1
-            self._steps.append(partial(self._add_place, module, node, positions[module]))
+            self._steps.append(partial(self._add_place, module, node, positions[module], guess))
             is_bare_call = isinstance(node, ast.Call) and not (node.args or node.keywords)
             if guess and not (is_bare_call or self._is_counted(module, node)):
                 self.guesses.add(guess)
 
-    def _add_place(self, module: SourceModule, node: ast.AST, position: int) -> None:
+    def _add_place(self, module: SourceModule, node: ast.AST, position: int, guess: str) -> None:
         if not self._is_new("place", node, position):
             return
         parts = [position, _conditions(module, node)]
@@ -187,12 +226,25 @@ class Dependencies:
             parts.append(node)
         else:  # a `for` or `with` that binds a name
             parts.append(_header(node))
-        self._add_tree(module, parts)
 
-    def _add_tree(self, module: SourceModule, tree: object) -> None:
+        if isinstance(node, DEFINITIONS) or (isinstance(node, ast.stmt) and not guess):
+            self._add_definition(module, node, parts)
+        else:
+            # A mere use, such as the call `Settings()`, counts once however many modules have it.
+            # Otherwise nodes would differ only because one has imported more of the program.
+            self._add_tree(module, parts, guess or OWN_CODE)
+
+    def _add_definition(self, module: SourceModule, node: ast.stmt, tree: object) -> None:
+        name = _qualified_name(module, node)
+        checksum = self._add_tree(module, tree, name)
+        # The main script may be imported a second time under its name, and must not count twice.
+        path = os.path.realpath(module.path)
+        self._definitions.add(Definition(name, checksum, path, node.lineno))
+
+    def _add_tree(self, module: SourceModule, tree: object, name: str) -> int:
         if len(self._checksums) > PIECES_MAX:
             raise TooMuchSource
-        self.add_words(spell(tree, partial(self._visit, module)))
+        return self.add_words(spell(tree, partial(self._visit, module)), name)
 
     def _add_class(self, module: SourceModule, node: ast.ClassDef) -> None:
         if not self._is_new("class", node):
@@ -217,7 +269,7 @@ class Dependencies:
         if any(keyword.arg == "metaclass" for keyword in node.keywords):
             self._attributes.add("__subclasses__")
         self._classes.append(module.defined_by(node))
-        self._add_tree(module, whole)
+        self._add_definition(module, node, whole)
 
     def _runs_unnamed(
         self, module: SourceModule, method: ast.FunctionDef | ast.AsyncFunctionDef
@@ -344,7 +396,7 @@ class Dependencies:
                 for variable in self._variables(module, assignment.targets):
                     self._add_calls(variable)
             return
-        self._steps.append(partial(self._add_tree, module, function.args))
+        self._steps.append(partial(self._add_definition, module, function, function.args))
         outer = next(module.scopes(function))
         if isinstance(outer, ast.ClassDef):
             self._add_calls(module.defined_by(outer))
@@ -421,6 +473,27 @@ class Dependencies:
 
     def _add_node_member(self, name: str) -> None:
         self._add_places(self._names.node_members(name))
+
+
+def _qualified_name(module: SourceModule, node: ast.stmt) -> str:
+    """The name of what a statement defines, such as `Student.fee` or `LOW, HIGH`."""
+    if isinstance(node, DEFINITIONS):
+        names = [node.name]
+    elif isinstance(node, ast.Assign):
+        names = [name for target in node.targets for name in _assigned_names(target)]
+    else:
+        names = _assigned_names(getattr(node, "target", None))
+    outer = [scope.name for scope in module.scopes(node) if isinstance(scope, DEFINITIONS)]
+    return ".".join([*reversed(outer), ", ".join(names) or "<statement>"])
+
+
+def _assigned_names(target: ast.AST | None) -> list[str]:
+    match target:
+        case ast.Name(name) | ast.Attribute(_, name):
+            return [name]
+        case ast.Tuple(parts) | ast.List(parts):
+            return [name for part in parts for name in _assigned_names(part)]
+    return []
 
 
 def _header(node: ast.AST) -> list[object]:

@@ -22,9 +22,11 @@ ClassPlace: TypeAlias = tuple[SourceModule, ast.ClassDef]
 
 
 class HandlerSource(NamedTuple):
-    """A handler's fingerprint, which is 0 without source, and its `Dependencies.guesses`."""
+    """What `Dependencies` has found for a handler. The checksums are 0 if it has no source."""
 
     checksum: int
+    named_checksum: int
+    checksums_by_name: dict[str, int]
     guesses: list[str]
 
 
@@ -37,7 +39,7 @@ def source_of(handler: Callable[..., object], declarations: object) -> HandlerSo
     is_wrapped = not all(places) or any(type(layer) is partial for layer in layers)
     owners = [place for layer in layers for place in _classes(names, layer)]
     if not any(places):
-        return HandlerSource(0, [])
+        return HandlerSource(0, 0, {}, [])
     return _count(names, tuple(chain(*places)), tuple(owners), is_wrapped, ascii(declarations))
 
 
@@ -63,7 +65,12 @@ def _count(
             dependencies.add_words([declarations, *spell(node)])
             dependencies.add_files(module)
         checksum = dependencies.checksum()
-    return HandlerSource(checksum, sorted(dependencies.guesses))
+    return HandlerSource(
+        checksum,
+        dependencies.named_checksum(),
+        dependencies.checksums_by_name(),
+        sorted(dependencies.guesses),
+    )
 
 
 def _layers(handler: object) -> list[Any]:

@@ -48,9 +48,9 @@ class Meaning(NamedTuple):
 
     If `stated` is true, the program declared the version and we trust it. Otherwise the version is
     1, and handlers are compared by the newest fingerprint that both have; 0 means unknown.
-    Agreements have `source` from level 9 on (`_commands.sources`), `reach` from level 4 on
-    (`_commands.reach`), and always `code`. Those below level 8 have no `layout`, which never tells
-    two versions apart.
+    Agreements have `named_source` from level 10 on and `source` from level 9 on
+    (`_commands.sources`), `reach` from level 4 on (`_commands.reach`), and always `code`. Those
+    below level 8 have no `layout`, which never tells two versions apart.
     """
 
     version: int
@@ -59,14 +59,20 @@ class Meaning(NamedTuple):
     reach: int = 0
     layout: KeyLayout = ()
     source: int = 0
+    named_source: int = 0
+
+    def without_names(self) -> Meaning:
+        """This version as level 9 sees it."""
+        return self._replace(named_source=0)
 
     def without_source(self) -> Meaning:
         """This version as levels below 9 see it. They count only the code that it names."""
-        return self._replace(source=0)
+        return self._replace(source=0, named_source=0)
 
     def known_fields(self) -> list[Any]:
-        """Its fields, in the form of release 0.8 unless it has a `source`."""
-        return [*self] if self.source else [*self[:-1]]
+        """Its fields in the form of release 0.9, or in that of 0.8 if it has no `source`."""
+        fields = [self.version, self.code, self.stated, self.reach, self.layout]
+        return [*fields, self.source] if self.source else fields
 
     def is_same(self, other: Meaning) -> bool:
         """Whether both versions have the same effect on the data."""
@@ -76,6 +82,8 @@ class Meaning(NamedTuple):
 
     def has_code_of(self, other: Meaning) -> bool:
         """Whether the fingerprints are the same, or unknown."""
+        if self.named_source and other.named_source:
+            return self.named_source == other.named_source
         if self.source and other.source:
             return self.source == other.source
         if self.reach and other.reach:
@@ -115,17 +123,18 @@ def read_value(value: list[Any]) -> Meaning | Lacking:
     """Decode one command's part of an agreement. Raises ValueError or TypeError."""
     if value and isinstance(value[0], str):
         return tuple(map(str, value))
-    version, code, stated, reach, *layout = value if len(value) > 3 else [*value, 0]
-    source = layout.pop() if len(layout) in (1, LAYOUT_LENGTH + 1) else 0
-    return Meaning(
-        int(version), int(code), bool(stated), int(reach), tuple(map(int, layout)), int(source)
-    )
+    version, code, stated, reach, *rest = value if len(value) > 3 else [*value, 0]
+    layout = tuple(map(int, rest[:LAYOUT_LENGTH])) if len(rest) >= LAYOUT_LENGTH else ()
+    sources = map(int, rest[len(layout) :])
+    return Meaning(int(version), int(code), bool(stated), int(reach), layout, *sources)
 
 
 def plain_value(meaning: Meaning | Lacking) -> list[int | str]:
     """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
     if not isinstance(meaning, Meaning):
         return [*meaning]
+    if meaning.named_source:
+        return [*meaning[:4], *meaning.layout, meaning.source, meaning.named_source]
     if meaning.source:
         return [*meaning[:4], *meaning.layout, meaning.source]
     if meaning.reach or meaning.layout:

@@ -17,7 +17,7 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
 from msgspec import Meta, Struct
 
 from pyraft_fast._commands.state.agreement import Agreement, KeyLayout, Lacking, Meaning
-from pyraft_fast._commands.state.rules import COUNTED_SOURCES, GROUPED_HANDLERS
+from pyraft_fast._commands.state.rules import COUNTED_SOURCES, GROUPED_HANDLERS, NAMED_SOURCES
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._serialization import convert
@@ -69,6 +69,7 @@ class _Body(Struct, array_like=True):
     unheard: tuple[str, ...] = ()
     layouts: tuple[tuple[int, int, int, int, int] | None, ...] = ()
     sources: tuple[int, ...] = ()
+    named_sources: tuple[int, ...] = ()
 
 
 def encode(program: Program) -> bytes:
@@ -85,7 +86,8 @@ def encode(program: Program) -> bytes:
     fields += [machines, reaches]
     layouts = [[*meaning.layout] or None for offer in program.offers.values() for meaning in offer]
     sources = [meaning.source for offer in program.offers.values() for meaning in offer]
-    optional: list[list[Any]] = [[*program.unheard], layouts, sources]
+    named = [meaning.named_source for offer in program.offers.values() for meaning in offer]
+    optional: list[list[Any]] = [[*program.unheard], layouts, sources, named]
     while optional and not any(optional[-1]):
         optional.pop()
     return packb([PROGRAM_NOTE, NOTE_VERSION, *fields, *optional])
@@ -97,11 +99,11 @@ def decode(note: bytes) -> Program | None:
     if not isinstance(fields, list) or fields[:2] != [PROGRAM_NOTE, NOTE_VERSION]:
         return None
     body = convert(fields[2:], _Body, "a note about a program")
-    reaches, sources = iter(body.reaches), iter(body.sources)
+    reaches, sources, named = iter(body.reaches), iter(body.sources), iter(body.named_sources)
     layouts = (layout or () for layout in body.layouts)
     offers = {
         name: tuple(
-            Meaning(*fields, next(reaches, 0), next(layouts, ()), next(sources, 0))
+            Meaning(*fields, next(reaches, 0), next(layouts, ()), next(sources, 0), next(named, 0))
             for fields in offer
         )
         for name, offer in body.offers.items()
@@ -112,6 +114,11 @@ def decode(note: bytes) -> Program | None:
     }
     memory = MemoryStatus(body.is_full, body.permille)
     return Program(body.level, offers, body.shift_ms, memory, machines, body.unheard)
+
+
+def without_names(offers: Offers) -> dict[str, tuple[Meaning, ...]]:
+    """The offers as release 0.9 would make them."""
+    return {name: tuple(map(Meaning.without_names, offer)) for name, offer in offers.items()}
 
 
 def without_sources(offers: Offers) -> dict[str, tuple[Meaning, ...]]:
@@ -159,6 +166,8 @@ def next_agreement(
     offers = {nid: handlers(program.offers) for nid, program in programs.items()}
     if level < COUNTED_SOURCES:
         offers = {nid: without_sources(offered) for nid, offered in offers.items()}
+    elif level < NAMED_SOURCES:
+        offers = {nid: without_names(offered) for nid, offered in offers.items()}
     commands = agree(handlers(current.commands), offers, silent, me)
     for name, meaning in commands.items():
         if isinstance(meaning, Meaning):
@@ -186,6 +195,8 @@ def _is_settled(meaning: Meaning, best: Meaning, offers: Mapping[str, tuple[Mean
         return False
     if not best.source or meaning.stated:
         return True
+    if best.named_source and not meaning.named_source:
+        return False
     # Replays fall back on `reach`, which a new Python can change.
     is_reach_current = any(can(offer, meaning.without_source()) for offer in offers.values())
     return bool(meaning.source) and is_reach_current

@@ -28,6 +28,7 @@ CURE: Final = (
     "handler or earlier=[...] for a machine"
 )
 Function = Callable[..., Any]
+Definitions = Mapping[str, int]  # the checksums of the source that a handler depends on, by name
 
 
 class CannotApply(RaftException):
@@ -75,11 +76,15 @@ def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
     return Meaning(version, code, is_stated, reach)
 
 
-def _offer_of(spec: CommandSpec, function: Function, version: int, is_stated: bool) -> Meaning:
+def _offer_of(
+    spec: CommandSpec, function: Function, version: int, is_stated: bool
+) -> tuple[Meaning, Definitions]:
     meaning = meaning_of(function, version, is_stated)
+    definitions: Definitions = {}
     if not (spec.machine or is_stated):
         source = source_of(declared(function).adapts or function, _declarations(function))
-        meaning = meaning._replace(source=source.checksum)
+        definitions = source.checksums_by_name
+        meaning = meaning._replace(source=source.checksum, named_source=source.named_checksum)
         if source.guesses:
             logger.warning(
                 "handler %r gets code or values in a way that cannot be followed, so its code "
@@ -90,7 +95,7 @@ def _offer_of(spec: CommandSpec, function: Function, version: int, is_stated: bo
             )
     if function is not spec.function:
         spec = spec_for(spec.name, function, WRITE, spec.least, spec.most)
-    return meaning._replace(layout=layout_of(spec))
+    return meaning._replace(layout=layout_of(spec)), definitions
 
 
 def _declarations(function: Function) -> list[object]:
@@ -108,6 +113,7 @@ class Functions:
     def __init__(self, worker_map: Mapping[int, Any]) -> None:
         self._worker_map = worker_map
         self._known: dict[str, list[tuple[Meaning, Function]]] = {}
+        self.definitions: dict[str, Definitions] = {}  # of each command's preferred function
 
     def scan(self) -> dict[str, tuple[Meaning, ...]]:
         """Reread the handler tables, and return each command's versions, preferred first.
@@ -129,11 +135,13 @@ class Functions:
             return tuple(meaning for meaning, _ in known)
         stated = declared(function).stated
         if stated is None:
-            now = [(_offer_of(spec, function, 1, False), function)]
+            meaning, self.definitions[key] = _offer_of(spec, function, 1, False)
+            now = [(meaning, function)]
         else:
+            self.definitions.pop(key, None)
             functions = {**stated.earlier, stated.number: function}
             now = [
-                (_offer_of(spec, functions[number], number, True), functions[number])
+                (_offer_of(spec, functions[number], number, True)[0], functions[number])
                 for number in sorted(functions, reverse=True)
             ]
         before = [pair for pair in known if pair[0] not in dict(now)]

@@ -67,11 +67,13 @@ from pyraft_fast._loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.upgrades.agreement import (
+    Offers,
     Program,
     can,
     decode,
     encode,
     next_agreement,
+    without_names,
     without_sources,
 )
 from pyraft_fast._server.upgrades.peers import UNREPORTED, PeerPrograms
@@ -127,6 +129,10 @@ def needs_upgrade(name: str, older: list[str], silent: list[str]) -> TryAgain:
         f"'{name}' was not executed: some nodes have not reported their release yet "
         f"({', '.join(silent)}); try again when all have started"
     )
+
+
+def _fits_into_note(offers: Offers) -> bool:
+    return len(encode(Program(LEVEL, offers))) <= DIGESTS_BYTES_MAX - NOTE_SPARE_BYTES
 
 
 def do_agree(node: Context, words: Words) -> bool:
@@ -249,7 +255,10 @@ class Versions:
             return
         self._is_stale = False
         offers = self._functions.scan()
-        if len(encode(Program(LEVEL, offers))) > DIGESTS_BYTES_MAX - NOTE_SPARE_BYTES:
+        if not _fits_into_note(offers):
+            offers = without_names(offers)
+            self._warn("this program has so many handlers that their code is compared less exactly")
+        if not _fits_into_note(offers):
             offers = without_sources(offers)
             self._warn("this program has so many handlers that only the code they name is compared")
         if offers != self.mine.offers:
@@ -541,10 +550,24 @@ class Versions:
                 for key, meaning in commands
                 if isinstance(meaning, Meaning) and not self.machines.machine_of(key)
             },
+            "definitions": {
+                key: dict(self._functions.definitions.get(key, {}))
+                for key, meaning in commands
+                if isinstance(meaning, Meaning) and can(self.mine.offers.get(key, ())[:1], meaning)
+            },
+            "stated_versions": {key: self._stated_by_all(key) for key in agreement.commands},
             "refused": {
                 key: [*meaning] for key, meaning in commands if not isinstance(meaning, Meaning)
             },
         }
+
+    def _stated_by_all(self, key: str) -> list[int]:
+        """The versions of a handler that every active node declares with `@version`."""
+        by_node = [
+            {meaning.version for meaning in program.offers.get(key, ()) if meaning.stated}
+            for program in self._counted()[0].values()
+        ]
+        return sorted(set.intersection(*by_node))
 
     # What a command means
 

@@ -130,7 +130,7 @@ def test_a_suspension_outlasts_the_rise_that_counts_sources(
             "deposit", f"[[1, {old.code}, False, {old.reach}, ()]]"
         )
         client.call("raft.upgrade")
-        assert store.agreement.commands["deposit"].source
+        assert store.agreement.commands["deposit"].named_source
         assert "suspended" in client.send("deposit").error
 
 

@@ -71,6 +71,7 @@ MEANINGS = st.builds(
     st.integers(0, 2),
     st.sampled_from([(), (1, 1, 1, 0, 1), (2, -1, 2, 0, 1)]),
     st.integers(0, 3),
+    st.integers(0, 3),
 )
 OFFERS = st.dictionaries(
     st.sampled_from("xy"), st.lists(MEANINGS, min_size=1, max_size=3).map(tuple)
@@ -141,3 +142,12 @@ def test_the_older_fingerprints_follow_a_change_of_python() -> None:
     older, newer = Meaning(1, 7, False, 70, source=1), Meaning(1, 8, False, 80, source=1)
     assert agreed_at(9, older, newer, older) == older
     assert agreed_at(9, older, newer, newer) == newer
+
+
+def test_the_names_of_definitions_count_from_level_10_on() -> None:
+    nameless = Meaning(1, 7, False, 7, (), 7)
+    named, twin = nameless._replace(named_source=1), nameless._replace(named_source=2)
+    assert agreed_at(9, nameless, named, twin, nameless) == nameless
+    assert agreed_at(10, nameless, named, named, named) == named
+    assert agreed_at(10, nameless, named, named, twin) == ("2",)
+    assert named.known_fields() == [1, 7, False, 7, (), 7], "a group with 0.9 reads these"

@@ -178,6 +178,35 @@ def test_the_order_of_changes_counts(meaning_of):
     assert not swapped.is_same(meaning_of(program))
 
 
+def plans(member, *fees):
+    classes = [f"class {name}:\n {member} {fee}\n" for name, fee in zip("ABC", fees, strict=True)]
+    return [handler("".join(classes), "return [A, B, C][words[1]]().fee")]
+
+
+@pytest.mark.parametrize("member", ["fee =", "def fee(self): return"])
+@pytest.mark.parametrize("fees", [(0, 50, 0), (50, 0, 50)], ids=["twin", "swap"])
+def test_a_definition_that_takes_the_source_of_another_counts(meaning_of, member, fees):
+    before, after = meaning_of(plans(member, 0, 50, 50)), meaning_of(plans(member, *fees))
+    assert not before.is_same(after)
+    assert before.without_names().is_same(after), "level 9 cannot tell them apart"
+
+
+def test_equal_definitions_in_several_modules_all_count(meaning_of):
+    first = handler("import plugin, steps\nFEE = 0", "return FEE, steps.FEE, plugin.FEE")
+    before = meaning_of([first, "FEE = 50", "FEE = 50"])
+    assert not before.is_same(meaning_of([first, "FEE = 50", "FEE = 0"]))
+
+
+def test_a_definition_may_move_to_another_module(meaning_of):
+    moved = meaning_of([handler("from steps import add", "return add()"), ADD])
+    assert moved.is_same(meaning_of([handler(ADD, "return add()")]))
+
+
+def test_a_node_may_import_one_more_module_with_the_same_call(meaning_of):
+    program = [f"{BANK}run = Bank(1).run", "from jobs import Bank\nBank(1).run"]
+    assert meaning_of(program).is_same(meaning_of(program, imports=MODULES))
+
+
 PORTABLE = r'''
 from pathlib import Path
 HEARTS = {"\U0001fa77": b"\xff", **{u"a": 1e100}}
@@ -198,6 +227,7 @@ def run(node, post: raft.Key, heart: str = "\U0001fa77"):
 
 def test_a_fingerprint_is_the_same_on_every_python_and_in_every_release(meaning_of):
     assert meaning_of([PORTABLE]).source == 2450060213
+    assert meaning_of([PORTABLE]).named_source == 2883307842
 
 
 def test_different_expressions_have_different_words():
