@@ -32,9 +32,9 @@ EPILOG: Final = """\
   pyraft-fast versions 10.0.0.1:5010 --program shop.py
   pyraft-fast versions 10.0.0.1:5010 --program app:node
 
-exit status: 0 nothing is in the way; 1 the program would be refused, it may have renamed or moved a
-field, its timers would fail, or the cluster did not answer; 2 invalid flags, or a program that does
-not start.
+exit status: 0 nothing is in the way; 1 the program would be refused, a write handler would be
+unavailable during the rollout, the program may have renamed or moved a field, its timers would
+fail, or the cluster did not answer; 2 invalid flags, or a program that does not start.
 """
 
 
@@ -50,8 +50,9 @@ def run(argv: Sequence[str], out: TextIO) -> int:
                 write_file(path, fetch(client, progress))
         if args.program is not None:
             with ReplayProgram(args.program, None) as program:
-                program.ask("forecast", path)
+                program.ask("forecast", path, report)
                 report["program"] = program.value()
+    report.pop("definitions", None)  # These checksums mean nothing to a reader.
     lines = [json.dumps(report, indent=2)] if args.json else _lines(report, args.program)
     out.writelines(f"{line}\n" for line in lines)
     return int(args.program is not None and bool(report["program"]["refused"]))

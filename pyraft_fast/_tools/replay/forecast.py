@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, Meaning
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
+from pyraft_fast._server.upgrades.programs import Definitions
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.machines._versions import advice
@@ -19,11 +21,34 @@ from pyraft_fast.machines._versions.registry import Registry
 from pyraft_fast.machines._versions.release import is_timers
 from pyraft_fast.machines._versions.schema import OPTIONAL, record_fields, renamings
 
+DEFINITIONS_SHOWN: Final = 10
 
-def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list[str]]:
+
+class HandlerRollout(NamedTuple):
+    """What a backup does not tell about a rollout. The mappings have a handler's name as key."""
+
+    is_single_node: bool = False
+    running: Mapping[str, Definitions] = {}  # empty if the node runs a release before 0.10
+    planned: Mapping[str, Definitions] = {}
+    stated_versions: Mapping[str, Sequence[int]] = {}  # those that all running nodes declare
+
+    @classmethod
+    def of(cls, report: Mapping[str, Any], planned: Mapping[str, Definitions]) -> HandlerRollout:
+        """Read the reply to RAFT.VERSIONS."""
+        running, stated = report.get("definitions", {}), report.get("stated_versions", {})
+        return cls(len(report["nodes"]) == 1, running, planned, stated)
+
+    def can_fall_back(self, name: str, offer: Sequence[Meaning]) -> bool:
+        """Whether the nodes still have an offered version in `earlier`, as in a rollback."""
+        return any(meaning.version in self.stated_versions.get(name, ()) for meaning in offer)
+
+
+def forecast(
+    store: Store, machines: Registry, offers: Offers, rollout: HandlerRollout | None = None
+) -> dict[str, list[str]]:
     """The `changes`, `warnings`, and what is `refused`. `store` holds the backup and is changed."""
-    changes, refused = list(_commands(store, machines, offers)), []
-    warnings: list[str] = []
+    changes, warnings, unavailable = _handlers(store, machines, offers, rollout or HandlerRollout())
+    refused: list[str] = []
     level = max(store.level, LEVEL_MIN)
     if not is_converting(store):  # the level rises only after that
         store.agree(store.agreement._replace(level=level))
@@ -58,7 +83,8 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
             warnings += _unreadable(lineage)
     if not refused:  # a refusal has the more exact advice
         refused = questions
-    return {"changes": changes, "warnings": warnings, "refused": refused + machines.misfit_timers()}
+    refused = [*unavailable, *refused, *machines.misfit_timers()]
+    return {"changes": changes, "warnings": warnings, "refused": refused}
 
 
 def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
@@ -152,18 +178,55 @@ def _duplicates(lineage: Lineage) -> Iterator[str]:
             )
 
 
-def _commands(store: Store, machines: Registry, offers: Offers) -> Iterator[str]:
-    for name, meaning in store.agreement.commands.items():
+def _handlers(
+    store: Store, machines: Registry, offers: Offers, rollout: HandlerRollout
+) -> tuple[list[str], list[str], list[str]]:
+    """The changes to the write handlers, the warnings, and the writes that would be refused."""
+    changes, warnings, refused = [], [], []
+    agreed = store.agreement.commands
+    for name in sorted(agreed.keys() | offers.keys()):
+        meaning = agreed.get(name)
         if name not in offers:
-            yield f"{name} is removed"
+            changes.append(f"{name} is removed")
         elif machines.machine_of(name):
             continue
-        elif isinstance(meaning, Meaning) and not can(offers[name], meaning):
-            yield f"{name} has other code, so it is unavailable during the rollout"
-        elif isinstance(meaning, Meaning):
-            version = offers[name][0].version
-            if version != meaning.version:
-                yield f"{name} goes from version {meaning.version} to {version}"
+        elif meaning is None:
+            changes.append(f"{name} is new, and can be called once all nodes have it")
+        elif not isinstance(meaning, Meaning):
+            warnings.append(f"{name} is refused already, until all nodes have the same code for it")
+        elif not (can(offers[name], meaning) or rollout.can_fall_back(name, offers[name])):
+            difference, remedy = _explain(name, meaning, offers[name][0], rollout)
+            if rollout.is_single_node:  # It never runs beside the earlier code.
+                changes.append(difference)
+            else:
+                refused.append(f"{difference}, so it is unavailable during the rollout. {remedy}")
+        elif (version := offers[name][0].version) != meaning.version:
+            changes.append(f"{name} goes from version {meaning.version} to {version}")
+    return changes, warnings, refused
+
+
+def _explain(name: str, old: Meaning, new: Meaning, rollout: HandlerRollout) -> tuple[str, str]:
+    """Say why the new program cannot run the agreed version of a handler, and what to do."""
+    if new.version != old.version:
+        difference = f"{name} has version {new.version}, and lacks version {old.version}"
+        if new.version > old.version:
+            return difference, f"Keep the running code in earlier={{{old.version}: ...}}"
+        return difference, (
+            f"Give it @raft.version({old.version + 1}), and keep the running code in "
+            f"earlier={{{old.version}: ...}}"
+        )
+
+    difference = f"{name} has other code"
+    if running := rollout.running.get(name):
+        planned = rollout.planned.get(name, {})
+        edited = sorted({definition for definition, _ in running.items() ^ planned.items()})
+        if len(edited) > DEFINITIONS_SHOWN:
+            edited[DEFINITIONS_SHOWN:] = [f"{len(edited) - DEFINITIONS_SHOWN} more"]
+        difference += f" (it differs in {', '.join(edited)})" if edited else ""
+    return difference, (
+        "If it still changes the data in the same way, give it @raft.version(1). Otherwise keep "
+        "the running code too, with @raft.version(2, earlier={1: ...})"
+    )
 
 
 def _migration(lineage: Lineage) -> Iterator[str]:

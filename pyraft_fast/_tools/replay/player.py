@@ -29,7 +29,7 @@ from pyraft_fast._server.upgrades.programs import CannotApply, Functions
 from pyraft_fast._storage.parts import hashable
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.replay.differences import held_by
-from pyraft_fast._tools.replay.forecast import forecast
+from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.states import blocks, words_of
 from pyraft_fast._tools.replay.tracer import Trace, Tracer, Words
@@ -161,12 +161,15 @@ class Player(Engine):
         self._play(place, until, Tracer(store, trace))
         self._send([trace.seen, trace.writers()])
 
-    def answer_forecast(self, path: str) -> None:
-        """What this program would do to the data of a backup."""
+    def answer_forecast(self, path: str, report: dict[str, Any]) -> None:
+        """What this program would do to the data of a backup. `report` is from RAFT.VERSIONS."""
         host: Any = self._host
         for _ in self._set_up(Track(OFF, host.store)).load(path):
             continue
-        self._send(forecast(host.store, host.machines.versions, Functions(host.worker_map).scan()))
+        functions = Functions(host.worker_map)
+        offers = functions.scan()
+        rollout = HandlerRollout.of(report, functions.definitions)
+        self._send(forecast(host.store, host.machines.versions, offers, rollout))
 
     def answer_state(self) -> None:
         """Send the checksums of all keys in blocks."""
