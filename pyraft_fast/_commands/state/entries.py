@@ -24,3 +24,8 @@ def do_repair(context: Context, words: Words) -> None:
     is_valid = store.now_ms <= declaration.deadline_ms
     if is_valid and declaration.number == store.databases.repairs.count + 1:
         store.databases.repairs.record(declaration)
+
+
+def do_resume(context: Context, words: Words) -> None:
+    """Apply `RESUME command suspension`."""
+    context.store.databases.repairs.end_suspension(words[1], words[2])

@@ -1,12 +1,22 @@
 """The record of repairs, and the commands that they have suspended. Both are replicated state.
 
 `_server.repair.repair` declares a repair, and acts on its entry.
+
+A command may differ only because a rolling restart is changing a setting that it reads. So a
+suspension records the two *sides* of the difference, with the time at which each node had started:
+
+    nodes 1 and 2    WINDOW=60     they are restarted if the rollout goes on
+    node 3           WINDOW=120    it is restarted if the rollout is undone
+
+Once all nodes of either side have been restarted, the settings may agree, and the leader ends the
+suspension. Ending it at any restart would cost another repair while node 2 still differs from 3.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final, NamedTuple, NoReturn, Protocol
+from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeAlias
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Meaning
@@ -16,12 +26,29 @@ from pyraft_fast._commands.state.script_limits import clear_stops, stopped_scrip
 from pyraft_fast.errors import CommandError
 
 REPAIR: Final = "repair"  # the name of the entry
+RESUME: Final = "resume"  # the name of the entry that ends one suspension
 RECORD: Final = "repair:record"  # a store; no machine has such a name
-SUSPENDED: Final = "repair:suspended"  # another, with the code that each command had
+SUSPENDED: Final = "repair:suspended"  # another, with a `Suspension` for each command
 SUSPENDED_MAX: Final = 1000  # then the oldest suspension ends
 SUSPECT: Final = "differed "  # in the record, before a command's name; the value is the time
 RECURS_MS: Final = 3_600_000  # a second difference within this time has consequences
 SCRIPTS: Final = ("script ", "function ")  # how the names of Lua code begin
+Side: TypeAlias = dict[str, int]  # when each of its nodes had started, in ms by its own clock
+
+
+class Suspension(NamedTuple):
+    """The code that a command had when it differed, and from level 10 on where it differed."""
+
+    code: str
+    sides: Sequence[Side]
+
+    def encode(self) -> str:
+        return f"{self.code}\n{json.dumps(self.sides, sort_keys=True)}" if self.sides else self.code
+
+    @classmethod
+    def decode(cls, stored: str) -> Suspension:
+        code, _, sides = stored.partition("\n")
+        return cls(code, json.loads(sides) if sides else ())
 
 
 class Declaration(NamedTuple):
@@ -36,10 +63,13 @@ class Declaration(NamedTuple):
     culprit: str  # the handler or script that differed, FULL_CHECK or ""; see `Repairs.record`
     text: str  # what happened, for the operator
     suspects: Sequence[str] = ()  # for FULL_CHECK, the write handlers that had fetched the key
+    sides: Sequence[Side] = ()
 
     def words(self) -> list[Any]:
-        """The entry. Older releases can read one that has no suspects."""
-        return [REPAIR, *(self if self.suspects else self[:-1])]
+        """The entry. Older releases can read one that has no suspects and no sides."""
+        if self.sides:
+            return [REPAIR, *self]
+        return [REPAIR, *(self[:-1] if self.suspects else self[:-2])]
 
 
 class RepairedDatabases(NamedDatabases, Protocol):
@@ -88,16 +118,16 @@ class Repairs:
         if is_unattributed or (culprit and has_chance and not self.is_suspect(culprit)):
             self._suspect(culprit)
         elif culprit:
-            self._suspend(culprit)
+            self._suspend(culprit, declaration.sides)
         for name in declaration.suspects:
             if self.is_suspect(name):
-                self._suspend(name)
+                self._suspend(name, declaration.sides)
             else:
                 self._suspect(name)
         self.on_entry(declaration)
 
-    def _suspend(self, name: str) -> None:
-        self._put(SUSPENDED, name, self._code_of(name))
+    def _suspend(self, name: str, sides: Sequence[Side]) -> None:
+        self._put(SUSPENDED, name, Suspension(self._code_of(name), sides).encode())
         for oldest in list(self._databases.enter(SUSPENDED).data)[:-SUSPENDED_MAX]:
             self._databases.enter(SUSPENDED).delete(oldest)
         self._renew_commands()
@@ -133,6 +163,17 @@ class Repairs:
         self._databases.change(SUSPENDED, REPAIR, lambda store: store.flush())
         self._renew_commands()
 
+    def suspensions(self) -> dict[str, Suspension]:
+        """All suspensions by command, including those whose command has other code now."""
+        names = self._databases.enter(SUSPENDED).data if SUSPENDED in self._databases else ()
+        return {name: Suspension.decode(self._get(SUSPENDED, name)) for name in list(names)}
+
+    def end_suspension(self, name: str, encoded: str) -> None:
+        """Lift this very suspension. An entry that comes late must not lift the next one."""
+        if self._get(SUSPENDED, name) == encoded:
+            self._databases.change(SUSPENDED, REPAIR, lambda store: store.delete(name))
+            self._renew_commands()
+
     def _renew_commands(self) -> None:
         main = self._databases.enter(0)
         main.agree(main.agreement)
@@ -154,13 +195,17 @@ class Repairs:
 
     def refusal(self, name: str) -> CommandError | None:
         """The error for a handler or script that is suspended."""
-        code = self._get(SUSPENDED, name)
-        # A suspension from level 8 outlasts the rise that gives its handler a `source`.
-        if code is None or code not in (self._code_of(name), self._code_of(name, False)):
+        stored = self._get(SUSPENDED, name)
+        if stored is None:
             return None
+        code, sides = Suspension.decode(stored)
+        # A suspension from level 8 outlasts the rise that gives its handler a `source`.
+        if code not in (self._code_of(name), self._code_of(name, False)):
+            return None
+        restart = "when the nodes have been restarted, " if sides else ""
         return CommandError(
             f"'{name}' is suspended, because it had different results on different nodes; it runs "
-            "again when its code has changed, or after RAFT.REPAIR RESUME"
+            f"again when its code has changed, {restart}or after RAFT.REPAIR RESUME"
         )
 
     def info(self) -> dict[str, Any]:

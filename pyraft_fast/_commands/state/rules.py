@@ -89,3 +89,4 @@ DISTINCT_STREAMS: Final = 10  # no two commands get the same random numbers
 PYRAFT_DEADLINES: Final = 10  # `set_ttl` and `check_ttl` act as in pyraft
 DICTS_AS_TREES: Final = 10  # the commands for hashes and for trees take each other's values
 NAMED_SOURCES: Final = 10  # a handler's fingerprint says which definition has which source
+RESTARTS_RESUME: Final = 10  # a suspension ends once one side of the difference has been restarted

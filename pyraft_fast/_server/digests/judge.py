@@ -275,6 +275,12 @@ class Judge:
         """The nodes whose data are known to differ from ours."""
         return {nid: peer for nid, peer in self._peers.copy().items() if peer.differs}
 
+    def agreeing(self, index: int) -> list[str]:
+        """The nodes that are known to have had our data at this entry, including this node."""
+        peers = self._peers.items()
+        others = [nid for nid, peer in peers if peer.agreed >= index and not peer.differs]
+        return [self._nid, *others]
+
     def agreed(self) -> int:
         """The highest index up to which a majority is known to have this node's data.
 

@@ -15,12 +15,13 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from itertools import starmap
 from typing import Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.full_checks import FULL_CHECK, handlers_in
-from pyraft_fast._commands.state.repairs import RECURS_MS, SCRIPTS, Declaration
+from pyraft_fast._commands.state.repairs import RECURS_MS, RESUME, SCRIPTS, Declaration, Side
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._development import is_under_dev
 from pyraft_fast._server.digests.guard import CURE
@@ -74,8 +75,10 @@ class Repair:
         self._repairs.accept = self.reload.accept
 
     def second_passed(self) -> None:
-        """Keep telling the operator about repairs until they are cleared."""
+        """End the suspensions that are over, and remind the operator of uncleared repairs."""
         self.reload.second_passed()
+        if self._roles.current.role == "leader" and self._availability.is_current:
+            self._resume_after_restarts()
         if is_under_dev():  # each reload would report a mistake that has been fixed
             return
         if (
@@ -85,6 +88,19 @@ class Repair:
             info = self._repairs.info()
             if info["repairs_uncleared"]:
                 self._tell(info["last_repair"])
+
+    def _resume_after_restarts(self) -> None:
+        """Propose to end each suspension of which one whole side has been restarted or removed."""
+        start_times = self._versions.start_times()
+
+        def has_gone(nid: str, started_ms: int) -> bool:
+            # A member that has not reported to this leader yet may still be the same process.
+            return nid not in start_times or start_times[nid] not in (0, started_ms)
+
+        for name, suspension in self._repairs.suspensions().items():
+            if any(all(starmap(has_gone, side.items())) for side in suspension.sides):
+                self._host.log_info(f"nodes have been restarted, so {name!r} may run again")
+                self._link.propose_control([RESUME, name, suspension.encode()])
 
     def _tell(self, text: str) -> None:
         self._reminded_at = self._loop.time()
@@ -187,8 +203,22 @@ class Repair:
             culprit,
             text,
             suspects,
+            self._sides(),
         )
         self._link.propose_control(declaration.words())
+
+    def _sides(self) -> list[Side]:
+        """The nodes that agree with this one, and those that differ.
+
+        A node that has not shown its result is on neither side. It may have the new setting
+        already, and we would wait for its restart forever.
+        """
+        differing = self._judge.differing()
+        if self._host.store.level < rules.RESTARTS_RESUME or not differing:
+            return []
+        agreeing = self._judge.agreeing(max(peer.differs for peer in differing.values()))
+        start_times = self._versions.start_times()
+        return [{nid: start_times.get(nid, 0) for nid in side} for side in (agreeing, differing)]
 
     def _suspects(self) -> list[str]:
         """The write handlers that had fetched the keys whose full checks differ."""

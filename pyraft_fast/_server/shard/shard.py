@@ -253,6 +253,7 @@ class Shard:
         return self.applier.applying and not self.applier.position & PIGGYBACKED
 
     def _version_owner(self, system: System) -> VersionOwner:
+        started_ms = system.wall_ms()
         return VersionOwner(
             write_ahead=self._write_ahead,
             send_note=self.link.send_note,
@@ -262,7 +263,9 @@ class Shard:
             peer_memory_changed=lambda: self.memory.check(),
             is_loading=lambda: self.state.is_loading,
             save_copy=lambda saved, path: self.saving.save_copy(saved, path),
-            describe=lambda it: it._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill),
+            describe=lambda it: it._replace(
+                shift_ms=self.clocks.shift_ms, memory=self.memory.fill, started_ms=started_ms
+            ),
             new_seed=system.new_seed,
         )
 

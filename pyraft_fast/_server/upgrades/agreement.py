@@ -38,6 +38,7 @@ class Program(NamedTuple):
     `shift_ms` is how far its wall clock is ahead of the log's, or None if unknown.
     `memory` says how full it is, and `machines` which classes it has for its typed machines.
     `unheard` are the members whose programs it does not know, and which should reply at once.
+    `started_ms` is when it started, by its own clock, or 0 if unknown. It shows a restart.
     """
 
     level: int
@@ -46,6 +47,7 @@ class Program(NamedTuple):
     memory: MemoryStatus = MemoryStatus()
     machines: NodeOffers = MappingProxyType({})
     unheard: tuple[str, ...] = ()
+    started_ms: int = 0
 
 
 class _Class(Struct, array_like=True):
@@ -70,6 +72,7 @@ class _Body(Struct, array_like=True):
     layouts: tuple[tuple[int, int, int, int, int] | None, ...] = ()
     sources: tuple[int, ...] = ()
     named_sources: tuple[int, ...] = ()
+    started_ms: int = 0
 
 
 def encode(program: Program) -> bytes:
@@ -88,6 +91,10 @@ def encode(program: Program) -> bytes:
     sources = [meaning.source for offer in program.offers.values() for meaning in offer]
     named = [meaning.named_source for offer in program.offers.values() for meaning in offer]
     optional: list[list[Any]] = [[*program.unheard], layouts, sources, named]
+    if program.started_ms:
+        # A list of zeros means the same as an empty one, and may not fit into the note.
+        lists = [values if any(values) else [] for values in optional]
+        return packb([PROGRAM_NOTE, NOTE_VERSION, *fields, *lists, program.started_ms])
     while optional and not any(optional[-1]):
         optional.pop()
     return packb([PROGRAM_NOTE, NOTE_VERSION, *fields, *optional])
@@ -113,7 +120,9 @@ def decode(note: bytes) -> Program | None:
         for name, known in body.machines.items()
     }
     memory = MemoryStatus(body.is_full, body.permille)
-    return Program(body.level, offers, body.shift_ms, memory, machines, body.unheard)
+    return Program(
+        body.level, offers, body.shift_ms, memory, machines, body.unheard, body.started_ms
+    )
 
 
 def without_names(offers: Offers) -> dict[str, tuple[Meaning, ...]]:

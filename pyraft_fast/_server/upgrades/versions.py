@@ -44,9 +44,9 @@ from pyraft_fast._commands.state.agreement import (
 )
 from pyraft_fast._commands.state.computed import PART, do_part
 from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST
-from pyraft_fast._commands.state.entries import do_count, do_full_check, do_repair
+from pyraft_fast._commands.state.entries import do_count, do_full_check, do_repair, do_resume
 from pyraft_fast._commands.state.full_checks import FULL_CHECK
-from pyraft_fast._commands.state.repairs import REPAIR
+from pyraft_fast._commands.state.repairs import REPAIR, RESUME
 from pyraft_fast._commands.state.rules import RANDOM_SEEDS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.ttl_pause import EXTEND, do_extend
@@ -103,7 +103,7 @@ class VersionOwner:
     peer_memory_changed: Callable[[], object]
     is_loading: Callable[[], bool]  # a snapshot
     save_copy: Callable[[Future, str], bool]  # `MigrationHost.save`
-    describe: Callable[[Program], Program]  # adds clock and memory
+    describe: Callable[[Program], Program]  # adds clock, memory and the time of the start
     new_seed: Callable[[], bytes] = OS.new_seed
 
 
@@ -353,6 +353,11 @@ class Versions:
             program = self.owner.describe(self.mine)._replace(unheard=self._unheard())
             self.owner.send_note("", encode(program))
         self.rollout.share(self.mine.machines, self.is_current, again=True)
+
+    def start_times(self) -> dict[str, int]:
+        """The `Program.started_ms` of every member, including this one."""
+        others = {nid: self.peers.program_of(nid).started_ms for nid in self.peers.members}
+        return {**others, self.host.nid: self.owner.describe(self.mine).started_ms}
 
     def _unheard(self) -> tuple[str, ...]:
         """The members that may have other classes. The first writes cannot wait for their tick."""
@@ -713,6 +718,7 @@ SYSTEM: Final[dict[str, Function]] = {
     AGREE: do_agree,
     **dict.fromkeys(NEEDS_RELEASE.values(), lambda node, words: None),
     REPAIR: do_repair,
+    RESUME: do_resume,
     FULL_CHECK: do_full_check,
     PART: do_part,
     EXTEND: do_extend,

@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftNode
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.repairs import RESUME
 from tests.sim.cluster import Cluster, Node
 
 ODD: set[str] = set()  # the nodes on which the next call has another result
@@ -50,6 +52,64 @@ def test_a_handler_is_suspended_when_it_differs_again(second: int) -> None:
         assert "is suspended" in cluster.client().send("seen", "key").error
         cluster.client().call("raft.repair", "resume")
         cluster.client().call("seen", "key")
+
+
+def suspend(cluster: Cluster, odd: Node) -> None:
+    differ(cluster, odd, "seen")
+    assert differ(cluster, odd, "seen") == ["seen"]
+
+
+def runs_after_restart(cluster: Cluster, node: Node) -> bool:
+    cluster.stop(node)
+    cluster.start(node)
+    cluster.wait_ready()
+    cluster.run(3)
+    return not cluster.client().send("seen", "key").error
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_suspension_ends_with_the_last_restart_of_a_rollout(order: int) -> None:
+    with Cluster(prepare=prepare) as cluster:
+        odd, follower = cluster.followers()
+        others = [follower, cluster.leader()][::order]
+        suspend(cluster, odd)
+        assert [runs_after_restart(cluster, node) for node in others] == [False, True]
+
+
+def test_a_restart_of_the_odd_node_gives_a_handler_one_more_chance() -> None:
+    with Cluster(prepare=prepare) as cluster:
+        odd, leader = cluster.follower(), cluster.leader()
+        suspend(cluster, odd)
+        first = leader.host.store.databases.repairs.suspensions()["seen"]
+        assert runs_after_restart(cluster, odd)
+
+        assert differ(cluster, odd, "seen") == ["seen"]
+        leader.service.link.propose_control([RESUME, "seen", first.encode()])  # a late repetition
+        cluster.run(3)
+        assert repairs(leader)["commands_suspended"] == ["seen"]
+
+
+def test_a_node_that_is_merely_down_does_not_end_a_suspension() -> None:
+    with Cluster(prepare=prepare) as cluster:
+        odd, other = cluster.followers()
+        suspend(cluster, odd)
+        cluster.kill(odd, other)
+        cluster.start(other)
+        cluster.run(5)
+        if cluster.leader() is not other:  # It has never heard of the odd node's start.
+            cluster.client(cluster.leader()).call("raft", "transfer", other.nid)
+        cluster.run(15)
+        assert repairs(other)["commands_suspended"] == ["seen"]
+
+
+def test_a_suspension_of_an_earlier_level_outlasts_restarts(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(rules, "RESTARTS_RESUME", 1000)
+    with Cluster(prepare=prepare) as cluster:
+        suspend(cluster, odd := cluster.follower())
+        assert not runs_after_restart(cluster, odd)
+        assert "restarted" not in cluster.client().send("seen", "key").error
 
 
 def test_different_handlers_do_not_cost_a_node_either() -> None:

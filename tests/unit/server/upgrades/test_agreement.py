@@ -111,7 +111,7 @@ def test_notes_come_back_as_they_were(
     offers: dict[str, dict[str, tuple[Meaning, ...]]], shift_ms: int | None
 ) -> None:
     for offer in offers.values():
-        program = Program(5, offer, shift_ms)
+        program = Program(5, offer, shift_ms, started_ms=abs(shift_ms or 0))
         assert decode(encode(program)) == program
         agreement = Agreement(2, agree({}, {"a": offer}, (), "a"), -5, 77)
         assert read_agreement(agreement.encode()) == agreement
