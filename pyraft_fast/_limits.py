@@ -112,6 +112,7 @@ PEER_QUEUE_BYTES_MAX: Final = 96 * MIB  # unsent bytes per peer link
 PEER_FRAME_BYTES_MAX: Final = 96 * MIB
 SNAPSHOT_CHUNK_BYTES: Final = 1 * MIB
 BACKUPS_MAX: Final = 4  # concurrent backup downloads per node
+EXPORTED_OUTCOMES_MAX: Final = 2048  # in one reply to an archiver; that takes a few milliseconds
 SNAPSHOTS_KEPT: Final = 2  # snapshot files that a node keeps
 LEGACY_BYTES_MAX: Final = 256 * MIB  # snapshot text of the original pyraft
 DIGESTS_BYTES_MAX: Final = 60 * KIB  # one digest report

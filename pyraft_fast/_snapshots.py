@@ -42,17 +42,18 @@ def open_snapshot(
     *others: type[Machine],
     until: datetime | None = None,
     program: str | None = None,
+    accept_changes: bool = False,
 ) -> Iterator[M]:
     """A read-only copy of a machine, from a backup file, an archive or a node's folder.
 
     It has the machine's fields, indexes and reads. `others` are the machines that those reads use.
-    For a folder, `until` and `program` mean what they do for `pyraft-fast restore`.
+    For a folder, the options mean what they do for `pyraft-fast restore`.
     """
     with ExitStack() as stack:
         path = os.fspath(source)
         if os.path.isdir(path):
             folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="pyraft-fast-"))
-            path = _restore(path, folder, until, program)
+            path = _restore(path, folder, until, program, accept_changes)
         elif until is not None:
             raise ConfigError(f"{path} is one moment; `until` needs an archive or a node's folder")
         copy = read_copy(stack.enter_context(unpacked(path)), machine, others)
@@ -60,10 +61,13 @@ def open_snapshot(
         yield found
 
 
-def _restore(source: str, folder: str, until: datetime | None, program: str | None) -> str:
+def _restore(
+    source: str, folder: str, until: datetime | None, program: str | None, accepts_changes: bool
+) -> str:
     """Replay a log into a backup. That takes a process of its own, as it runs the program."""
     flags = ["-i", "copy", "--dir", folder, *(["--program", program] if program else [])]
     flags += [] if until is None else ["--until", until.isoformat()]
+    flags += ["--accept-changes"] if accepts_changes else []
     command = [interpreter(), "-m", "pyraft_fast", "restore", *flags, "--", source]
     with ProgressLine(sys.stderr) as progress:
         progress.show(f"replaying {source}")

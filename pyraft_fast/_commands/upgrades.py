@@ -13,6 +13,7 @@ import msgspec
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
+from pyraft_fast._commands.state.kinds import Kinds
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
@@ -147,6 +148,10 @@ class MachineVersions:
     def stored_version(self, machine: str) -> int:
         """The version of a machine's state; 0 if it has none yet."""
         return 0
+
+    def kinds_of(self, machine: str, version: int) -> Kinds | None:
+        """What the program's class for a state of this version is, or None if it has no class."""
+        return None
 
     def active_version(self, command: str) -> int:
         """The version in which a command of this program's machines runs now."""

@@ -16,6 +16,7 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast.errors import DamagedFile, StorageError
 
+STDIN: Final = "-"
 TOP_BYTES: Final = 4096
 GZIP: Final = b"\x1f\x8b\x08"
 ARCHIVES: Final = {  # the offset and bytes of each signature
@@ -48,10 +49,15 @@ def unpacked(name: str) -> Iterator[str]:
     are copied to an anonymous temporary file. Raises StorageError, and puts `name` in place of the
     path in those that the block raises.
     """
+    is_stdin = name == STDIN
+    if is_stdin and os.isatty(0):
+        raise StorageError("standard input is a terminal; name a file, or use a pipe")
+    name = "standard input" if is_stdin else name
     with ExitStack() as stack:
         try:
-            file: IO[bytes] = stack.enter_context(open(name, "rb"))
-            if not file.seekable():
+            file: IO[bytes] = stack.enter_context(open(os.dup(0) if is_stdin else name, "rb"))
+            # Under sudo, we may lack the right to open the shell's file again by a path.
+            if is_stdin or not file.seekable():
                 file = _spool(file, stack)
             if os.pread(file.fileno(), len(GZIP), 0) == GZIP:
                 file = _spool(stack.enter_context(gzip.open(file)), stack)

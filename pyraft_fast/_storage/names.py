@@ -17,6 +17,8 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.moved                                   the members' addresses before a move
     raft_<nid>.program                                 which program applied the log
     raft_<nid>.outcomes, raft_<nid>.outcomes.old       the outcomes of the log's entries
+    raft_<nid>.modules                                 checksums of the code that gave those
+    raft_<nid>.unadjusted                              what a restore has left to the first start
     raft_<nid>.discarded.dat                           the data that a repair replaced
     raft_<nid>.diverged                                why a node with wrong data was stopped
     raft_<nid>.clock                                   the log's time, relative to this boot
@@ -69,11 +71,13 @@ class NodeFile(Enum):
     LOAD = "load"
     LOCK = "lock"
     MANIFEST = "manifest"
+    MODULES = "modules"
     MOVED = "moved"
     PROGRAM = "program"
     PROMISE = "promise"
     RECOVER = "recover"
     RESTORE = "restore"
+    UNADJUSTED = "unadjusted"
     USERS = "users"
 
     def name_for(self, nid: str) -> str:

@@ -44,6 +44,8 @@ class Changed(RaftException):
 class Config(Machine):
     """Named values with version numbers."""
 
+    __raft_kind__ = "Config"  # a restore moves its numbers ahead; see `_commands.state.counters`
+
     entries: dict[str, Value]
     names: dict[int, str]  # each name, under its latest version
     version: int = 0

@@ -31,6 +31,8 @@ class Holder:
 class Locks(Machine):
     """Named locks. Each owner must use a unique owner name."""
 
+    __raft_kind__ = "Locks"  # a restore moves its numbers ahead; see `_commands.state.counters`
+
     holders: Leases[str, Holder]
     last_token: int = 0
     withdrawn_owners: Leases[str, str]  # with the lock that each has given up on

@@ -42,6 +42,8 @@ class Job:
 class Queue(Machine):
     """A first-in, first-out queue. A job is delivered again if its lease expires."""
 
+    __raft_kind__ = "Queue"  # a restore moves its numbers ahead; see `_commands.state.counters`
+
     jobs: dict[int, Job]  # jobs with attempts left
     failed: dict[int, Job]  # jobs in or past their last attempt
     last: int = 0  # the highest job id

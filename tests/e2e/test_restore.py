@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._server.process.restore import restore
+from pyraft_fast._server.process.restore import Backup, restore
 from tests.e2e.cluster import Cluster, Node, eventually
 
 SECONDS = 20.0
@@ -115,7 +115,7 @@ def test_a_node_warns_if_its_folder_was_restored_for_another_id(
 ) -> None:
     node = nodes("1")
     node.folder.mkdir(exist_ok=True)
-    restore(str(backup), str(node.folder), "2")
+    restore(Backup(str(backup)), str(node.folder), "2")
     node.start()
     eventually(lambda: "restore again with -i 1" in node.text(), what=node.text)
 

@@ -64,6 +64,7 @@ class Archive:
                 write_snapshot(path, simulation.first_snapshot, [])
             with open(os.path.join(folder, name), "wb") as file:
                 file.writelines(committed[index].record for index in range(first, last + 1))
+                file.write(machine.service.shard.outcomes.export(first, last))
             self._list(folder, last)
             for index, state in filter(None, (self._earlier, (last, state_of(machine.host.store)))):
                 restored = self._restore(folder, index, machine)
@@ -101,4 +102,6 @@ class Archive:
             if player._service is not None:
                 player._service.loop.close()
         require(summary["index"] == index, "a restore reaches its entry", index, summary)
+        if self.simulation.diverging.struck is None:
+            require(not summary["differing_index"], "a restore has the same outcomes", summary)
         return state_of(host.store)

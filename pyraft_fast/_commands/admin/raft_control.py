@@ -45,6 +45,7 @@ from pyraft_fast._commands.words import (
     subcommand_error,
     syntax_error,
 )
+from pyraft_fast._limits import EXPORTED_OUTCOMES_MAX
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
@@ -227,15 +228,23 @@ def do_backup(node: AdminHost, words: Words) -> Future:
 
 
 @COMMANDS.local(
-    "RAFT.ENTRIES index",
+    "RAFT.ENTRIES index [OUTCOMES count]",
     "0.5.0",
-    "Returns committed log entries, for an archive.",
+    "Returns committed log entries or their outcomes, for an archive.",
     group="cluster",
     acl=ADMIN,
     has_any_key=True,
 )
 def do_entries(node: AdminHost, words: Words) -> object:
-    return node.engine.read_entries(positive(words[1]))
+    first = positive(words[1])
+    if len(words) == 2:
+        return node.engine.read_entries(first)
+    if len(words) != 4 or option(words[2]) != "OUTCOMES":
+        raise syntax_error()
+    count = positive(words[3])
+    if count > EXPORTED_OUTCOMES_MAX:
+        raise CommandError(f"ask for at most {EXPORTED_OUTCOMES_MAX} outcomes at a time")
+    return node.engine.read_outcomes(first, first + count - 1)
 
 
 @COMMANDS.local(

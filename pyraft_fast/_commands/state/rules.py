@@ -90,3 +90,4 @@ PYRAFT_DEADLINES: Final = 10  # `set_ttl` and `check_ttl` act as in pyraft
 DICTS_AS_TREES: Final = 10  # the commands for hashes and for trees take each other's values
 NAMED_SOURCES: Final = 10  # a handler's fingerprint says which definition has which source
 RESTARTS_RESUME: Final = 10  # a suspension ends once one side of the difference has been restarted
+RECORDED_KINDS: Final = 10  # the catalog names ready-made machines and fields of timers

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -33,8 +33,8 @@ def holds_of(databases: Databases[Store]) -> Collection[str]:
     return databases.enter(HOLDS).data if HOLDS in databases else ()
 
 
-def is_timer(title: object, stored: object) -> bool:
-    """Whether a value in the store with this title is a machine's timer."""
+def may_be_timer(title: object, stored: object) -> bool:
+    """Whether a value has the fields of a timer. Only `kinds` can tell that it is one."""
     if not (isinstance(title, str) and isinstance(stored, bytes)) or "@" in title:
         return False
     try:
@@ -50,8 +50,13 @@ def clock_correction(clock: str, shift_ms: int) -> timedelta:
     return timedelta(milliseconds=shift_ms - int(clock) if is_set else 0)
 
 
-def by_the_calendar(stored: bytes, shift_ms: int) -> bytes:
-    """A timer for a restored cluster, whose clock has other settings."""
-    timer = msgspec.msgpack.decode(stored)
-    timer["due"] += clock_correction(timer.get("clock", ""), shift_ms)
-    return msgspec.msgpack.encode(timer | {"clock": ""}) if timer.get("clock") else stored
+def with_clock_reset(stored: bytes, shift_ms: int) -> bytes:
+    """A timer for a restored cluster, whose clock has a shift of 0 where the old one had this.
+
+    Its `clock_correction` stays the same. The other fields keep their bytes, whatever they hold.
+    """
+    timer: dict[str, Any] = msgspec.msgpack.decode(stored, type=dict[str, msgspec.Raw])
+    clock = msgspec.msgpack.decode(timer["clock"]) if "clock" in timer else ""
+    if not (isinstance(clock, str) and SHIFT.fullmatch(clock)):
+        return stored
+    return msgspec.msgpack.encode(timer | {"clock": str(int(clock) - shift_ms)})

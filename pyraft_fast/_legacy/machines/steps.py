@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.transaction import MachineTransaction, TooManyItems
-from pyraft_fast.machines._state.views import END, SPARE
+from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.lineage import Job, Lineage
 from pyraft_fast.machines._versions.migration import Migration, swap

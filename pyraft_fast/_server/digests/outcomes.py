@@ -5,8 +5,8 @@ An example: a node acknowledges `PAY a` at entry 50 and is killed. It starts aga
 answers anybody, and stalls (`upgrades.apply_stall`): it fetches the data from another node, or
 asks its operator if no node has them. A single node exits.
 
-A single node only warns if an unchanged plain handler may be the cause. Programs written for pyraft
-call `time.time()` in handlers, and must keep starting. It exits all the same with
+A single node only warns if a plain handler may be the cause, and no file of the program has changed
+(`program_files`). Handlers written for pyraft call `time.time()`. The node exits all the same with
 `--on-divergence stop`, and under `pyraft-fast dev`, where an edit is the likely cause. There,
 edited handlers may replay the recorded entries.
 """
@@ -15,8 +15,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
+from collections.abc import Callable
 from functools import partial
-from typing import Final, NoReturn
+from typing import Final, NoReturn, Protocol
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._development import is_under_dev
@@ -27,7 +29,13 @@ from pyraft_fast._server.upgrades.programs import CURE as EDIT_CURE
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast._storage.disk import Disk
-from pyraft_fast._storage.outcomes import OutcomeFiles, OutcomeRecord
+from pyraft_fast._storage.names import NodeFile, segments
+from pyraft_fast._storage.outcomes import (
+    OutcomeFiles,
+    RecordedOutcomes,
+    encode_outcomes,
+)
+from pyraft_fast._storage.program_files import changed_modules, write_checksums
 from pyraft_fast.future import run_serving_callback
 
 SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
@@ -42,6 +50,18 @@ def _raise(error: CannotApply) -> NoReturn:
     raise error
 
 
+class OutcomeCheck(Protocol):
+    """What the applier needs of `OutcomeLog`. A restore has a simpler one."""
+
+    recorded_index: int
+
+    def skip_to(self, index: int) -> None:
+        """The data are those of a snapshot of `index` now."""
+
+    def check(self, index: int, term: int) -> None:
+        """Look at the outcome of the entry that was just applied."""
+
+
 class OutcomeLog:
     """The recorded outcomes of one shard. Loop thread only."""
 
@@ -53,7 +73,12 @@ class OutcomeLog:
         versions: Versions,
         stall: ApplyStall,
         disk: Disk,
+        module_checksums: Callable[[], dict[str, int]],
     ) -> None:
+        self._module_checksums = module_checksums
+        self._modules_path = NodeFile.MODULES.path(settings.folder, host.nid)
+        self._module_count = 0  # of all loaded modules, when they were last recorded
+        self._changed_modules: tuple[int, list[str]] = (0, [])  # after the count at that look
         self._disk = disk
         self._host = host
         self._loop = loop
@@ -62,12 +87,9 @@ class OutcomeLog:
         self._outcome: Outcome = host.store.outcome
         self._files: OutcomeFiles | None = None
         self._incarnation = 0
-        # By index, for the entries still to be replayed.
-        self._recorded: dict[int, OutcomeRecord] = {}
-        self._spans: list[tuple[int, int, int]] = []  # (since, index, term) that records cover
+        self._recorded = RecordedOutcomes()  # of the entries still to be replayed
         self.recorded_index = 0  # the last entry that an earlier run has recorded
         self._since = 0  # entries after this one are not in any record yet
-        self._previous_index = 0  # the previous file has no entry after this one
         self.unwritten: list[bytes] = []
         self._will_sync = False
         self._warned: set[str] = set()
@@ -84,22 +106,15 @@ class OutcomeLog:
         self._incarnation = incarnation
         self._files = OutcomeFiles(self._settings.folder, self._host.nid, incarnation, self._disk)
         try:
-            for record in self._files.read():
-                if record.index > snapshot_index:
-                    self._load(record)
+            for record in self._files.read(snapshot_index):
+                self._recorded.add(record)
+                self.recorded_index = max(self.recorded_index, record.index)
         except OSError as error:
             self._warn_of_disk(error)
-        self._previous_index = self.recorded_index
+        self._versions.refresh()
+        if not all(map(self._versions.machines.machine_of, self._versions.mine.offers)):
+            self._module_checksums()  # now, before clients wait for it or a deploy replaces files
         self._versions.set_comparing(is_under_dev() and snapshot_index < self.recorded_index)
-
-    def _load(self, record: OutcomeRecord) -> None:
-        since, index, term, machines, keys = record
-        if machines or keys or index in self._recorded:
-            self._recorded[index] = record
-        if self._spans and self._spans[-1][1:] == (since, term):
-            since = self._spans.pop()[0]
-        self._spans.append((since, index, term))
-        self.recorded_index = max(self.recorded_index, index)
 
     def skip_to(self, index: int) -> None:
         """The data are those of a snapshot of `index` now."""
@@ -116,7 +131,7 @@ class OutcomeLog:
         machines, keys = self._outcome.machines, self._outcome.keys
         must_record = True
         if index <= self.recorded_index:
-            before = self._before(index, term, bool(machines or keys))
+            before = self._recorded.take(index, term, bool(machines or keys))
             must_record = bool(machines or keys) if before is None else before != (machines, keys)
             if before is not None and must_record:
                 must_record = self._is_excused(index, before[0] != machines)
@@ -131,19 +146,6 @@ class OutcomeLog:
         if must_record and self._files is not None:
             self.unwritten.append(self._files.encode(self._since, index, term, machines, keys))
         self._since = index
-
-    def _before(self, index: int, term: int, has_outcome: bool) -> tuple[int, int] | None:
-        """The digests that an entry had in an earlier run, or None if they are not known.
-
-        With `--fsync everysec`, a power cut can take entries that were recorded. Those that get
-        their indexes later have a higher term.
-        """
-        record = self._recorded.pop(index, None)
-        if record is not None:
-            return (record.machines, record.keys) if record.term == term else None
-        spans = self._spans if has_outcome else ()
-        is_covered = any(low < index <= high and term <= last for low, high, last in spans)
-        return (0, 0) if is_covered else None
 
     def _may_hide_edit(self) -> bool:
         """An outcome covers only part of a large container that is changed in place."""
@@ -170,6 +172,9 @@ class OutcomeLog:
         )
         is_strict = self._settings.on_divergence == "stop" or is_under_dev()
         only_warns = is_plain and not (is_edited or is_strict or versions.has_others)
+        if only_warns and (changed := self._find_changed_modules()):
+            text += f", and the code of {', '.join(changed[:NAMES_SHOWN])} has changed since"
+            only_warns, is_edited = False, True
         if not (versions.may_accept or only_warns):
             self._stall_after(index, text, EDIT_CURE if is_edited else CURE)
             return False
@@ -183,8 +188,37 @@ class OutcomeLog:
             )
         return True
 
+    def _find_changed_modules(self) -> list[str]:
+        """A handler may import a module at its first call, so we look again after any import."""
+        if self._changed_modules[0] != len(sys.modules):
+            changed = changed_modules(self._disk, self._modules_path, self._module_checksums())
+            self._changed_modules = len(sys.modules), changed
+        return self._changed_modules[1]
+
+    def _record_modules(self) -> None:
+        """Only after the replay, or a second start would find the refused code unchanged."""
+        if self._since > self.recorded_index or self._versions.may_accept:
+            try:
+                write_checksums(self._disk, self._modules_path, self._module_checksums())
+            except OSError as error:
+                self._warn_of_disk(error)
+            self._module_count = len(sys.modules)
+
+    def export(self, first: int, last: int) -> bytes:
+        """The outcomes of some applied entries, for an archive. Those without one are left out."""
+        if self.unwritten:
+            self.write()
+        try:
+            records = () if self._files is None else self._files.read_range(first, last)
+            return encode_outcomes(record for record in records if record.machines or record.keys)
+        except OSError as error:
+            self._warn_of_disk(error)
+            return b""
+
     def write(self) -> None:
         """Write the new records, before the replies to their entries are sent."""
+        if self._outcome.has_handlers and len(sys.modules) != self._module_count:
+            self._record_modules()
         if self._append() and not self._will_sync and self._settings.fsync != "never":
             self._will_sync = True
             self._loop.call_later(SYNC_SECONDS, self._sync)
@@ -231,15 +265,18 @@ class OutcomeLog:
             self._append()
 
     def snapshot_taken(self, index: int) -> None:
-        """Drop the previous file if no replay needs it any more."""
-        if self._files is not None and index >= self._previous_index:
-            self._previous_index = max(self._since, self.recorded_index)
-            self._recorded.clear()
-            self._spans.clear()
-            try:
+        """Drop the previous file if the log has none of its entries any more."""
+        if index >= self.recorded_index:
+            self._recorded = RecordedOutcomes()
+        if self._files is None:
+            return
+        try:
+            log = segments(self._disk.listdir(self._settings.folder), self._host.nid)
+            dropped_index = min([index, *(segment.first_index - 1 for segment in log)])
+            if self._files.previous_index() <= dropped_index:
                 self._files.rotate()
-            except OSError as error:
-                self._warn_of_disk(error)
+        except OSError as error:
+            self._warn_of_disk(error)
 
     def close(self) -> None:
         """Write what is left, and record nothing further."""

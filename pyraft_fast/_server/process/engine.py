@@ -33,6 +33,7 @@ from pyraft_fast._commands.state.handler_warnings import (
     REPEATING_NUMBERS,
 )
 from pyraft_fast._commands.state.rng import SeededRandom, independent_random
+from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
@@ -56,7 +57,7 @@ from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import NOBODY, Members
 from pyraft_fast._server.process import forks, node_status, startup, usage
 from pyraft_fast._server.process.protected_mode import exposure
-from pyraft_fast._server.process.restore import restored
+from pyraft_fast._server.process.restore import finish_adjusting, restored
 from pyraft_fast._server.process.service import NodeService, WorkerPort
 from pyraft_fast._server.process.shutdown import needs_last_snapshot
 from pyraft_fast._server.serving_loop import ServingLoop
@@ -354,6 +355,10 @@ class Engine:
         self._lock_fd = self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
         startup.clean_folder(settings.folder, settings.nid)
         settings.load = settings.load or restored(settings.folder, settings.nid)
+        if settings.load:
+            machines = getattr(self._host, "machines", None)
+            versions = MachineVersions() if machines is None else machines.versions
+            finish_adjusting(settings.folder, settings.nid, versions.kinds_of)
         refuse_diverged(settings.folder, settings.nid)
         for line in check_files(settings) + startup.doubts(settings):
             self._host.log_warn(line)
@@ -761,6 +766,13 @@ class Engine:
     def read_entries(self, index: int) -> Future:
         """Ask consensus for committed entries; see `LogExport.read`."""
         return self._ask("entries", index)
+
+    def read_outcomes(self, first: int, last: int) -> Future:
+        """Read the outcomes of some entries; see `OutcomeLog.export`."""
+        future = Future(("outcomes",))
+        return self._in_loop_soon(
+            future, lambda at: future.set(at.shard.outcomes.export(first, last))
+        )
 
     def begin_backup(self) -> Future:
         """Start a backup for a client to download. The answer is its name."""

@@ -153,7 +153,9 @@ class Shard:
             on_hold_changed=self._update_loading,
             on_difference=lambda: self._repair.differs(),
         )
-        self.outcomes = OutcomeLog(host, loop, settings, versions, self.stall, system.disk)
+        self.outcomes = OutcomeLog(
+            host, loop, settings, versions, self.stall, system.disk, system.module_checksums
+        )
         self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, arm, system)
         stopwatch, holder = self.dispatch_table.stopwatch, self.guard.holder
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)

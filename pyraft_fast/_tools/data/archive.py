@@ -1,10 +1,12 @@
 """An archive: a folder with snapshots of one cluster, and its committed log entries.
 
     <cluster>-<index>-<time of the download>.backup    an ordinary backup
-    <cluster>-<first index>-<last index>.entries       log records, one after the other
+    <cluster>-<first index>-<last index>.entries       log records, and then their outcomes
 
 Files never change once they have their name. Those with entries may overlap, because small ones
 are merged and removed only later. So a copy that never deletes is a valid archive too.
+
+Release 0.9 wrote no outcomes, and reads no further than the last entry.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import header, records
 from pyraft_fast._storage.disk import failing
+from pyraft_fast._storage.outcomes import OutcomeRecord, decode_outcomes
 from pyraft_fast._storage.snapshot import read_meta
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
@@ -49,6 +52,12 @@ class EntriesFile(NamedTuple):
                 index += 1
         if index <= self.last:
             raise DamagedFile(f"{self.path} is damaged or cut off at entry {index}")
+
+    def outcomes(self) -> Iterator[OutcomeRecord]:
+        """Yield the intact outcomes behind the entries. Raises StorageError."""
+        with failing("read", self.path), open(self.path, "rb") as file:
+            file.seek(sum(map(len, self.read())))
+            yield from decode_outcomes(file.read())
 
 
 class BackupFile(NamedTuple):
@@ -129,6 +138,13 @@ class ArchiveHistory(History):
             except DamagedFile as error:
                 self.warnings.append(str(error))
         self.nid = next((member.nid for member in self.members.members), "1")
+
+    def outcomes(self, behind: int, last: int) -> Iterator[OutcomeRecord]:
+        for file in Archive(self._folder).entries:
+            if file.last > behind and file.first <= last:
+                with contextlib.suppress(StorageError):  # `entries` reports the damage
+                    yield from (record for record in file.outcomes() if record.index > behind)
+                    behind = file.last
 
     def entries(self, behind: int) -> Iterator[bytes]:
         self.ended = ""

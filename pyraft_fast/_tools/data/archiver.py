@@ -18,7 +18,7 @@ from typing import Final
 from pyraft_fast._commands.state.agreement import AGREE
 from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import raw
-from pyraft_fast._limits import MIB
+from pyraft_fast._limits import EXPORTED_OUTCOMES_MAX, MIB
 from pyraft_fast._native._entry import header, records
 from pyraft_fast._progress import ProgressLine
 from pyraft_fast._server.process.startup import make_folder
@@ -34,8 +34,10 @@ from pyraft_fast._tools.data.timeline import missing, system_commands
 from pyraft_fast.client._backups import download
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import (
+    CommandError,
     NoAuth,
     RaftException,
+    ReplyError,
     StartError,
     StorageError,
     Unavailable,
@@ -122,7 +124,7 @@ class Archiver:
         self._log_bytes_left = SNAPSHOT_LOG_BYTES  # until the next snapshot
         self._snapshot_at = self._paused_until = self._poll_at = self._tidy_at = 0.0
         self._pause_seconds = PAUSE_SECONDS
-        self._unmerged: list[bytes] = []
+        self._unmerged: list[tuple[bytes, bytes]] = []  # the entries and outcomes of small files
         self._clock_ms = 0  # of the cluster's log, at the last poll
         self._awaited = ""  # what keeps entries from being added
         # When a restore last would have had every write. A restart must not reset the lag.
@@ -263,7 +265,7 @@ class Archiver:
         else:
             self._poll_at = 0.0
         if data:
-            self._add(bytes(data), last)
+            self._add(bytes(data), self._fetch_outcomes(self.last + 1, last), last)
             self.last, self._term, self._time_ms = last, term, time_ms
         elif commit > last:
             self._skip_to(self._snapshot_index if self._snapshot_index > last else commit)
@@ -294,20 +296,34 @@ class Archiver:
         self.last, self._term, self._unmerged = index, 0, []
         self._require_snapshot(index)
 
-    def _add(self, data: bytes, last: int) -> None:
-        self._write(data, last)
+    def _fetch_outcomes(self, first: int, last: int) -> bytes:
+        """What these entries did on the node, for a restore to check itself against."""
+        # An entry has no outcome until the node has applied it. This read waits for that.
+        self._client.command("RAFT.CLOCK")
+        pieces = []
+        for start in range(first, last + 1, EXPORTED_OUTCOMES_MAX):
+            count = min(EXPORTED_OUTCOMES_MAX, last + 1 - start)
+            try:
+                pieces.append(raw(self._client.command("RAFT.ENTRIES", start, "OUTCOMES", count)))
+            except (CommandError, ReplyError):  # release 0.9; a restore says what it cannot check
+                break
+        return b"".join(pieces)
+
+    def _add(self, data: bytes, outcomes: bytes, last: int) -> None:
+        self._write([(data, outcomes)], last)
         self._log_bytes_left -= len(data)
-        self._unmerged.append(data)
-        count, size = len(self._unmerged), sum(map(len, self._unmerged))
+        self._unmerged.append((data, outcomes))
+        count, size = len(self._unmerged), sum(len(entries) for entries, _ in self._unmerged)
         if count >= MERGE_FILES or size >= FILE_BYTES:
             if size < count * MIB:  # large files are not worth a second copy
                 with contextlib.suppress(StorageError):  # the small files will do
-                    self._write(b"".join(self._unmerged), last)
+                    self._write(self._unmerged, last)
             self._unmerged = []
 
-    def _write(self, data: bytes, last: int) -> None:
-        name = entries_name(self.cluster, header(data).index, last)
-        with replacing(os.path.join(self._folder, name), [data]):
+    def _write(self, parts: list[tuple[bytes, bytes]], last: int) -> None:
+        entries, outcomes = zip(*parts, strict=True)
+        name = entries_name(self.cluster, header(entries[0]).index, last)
+        with replacing(os.path.join(self._folder, name), [b"".join(entries + outcomes)]):
             pass
 
     def _fetch_snapshot(self) -> None:

@@ -5,11 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator
 
+from pyraft_fast._commands.state.codes import ABSENT, DATABASE, KEYLESS
+from pyraft_fast._commands.state.kinds import split_title
 from pyraft_fast._progress import size_of
+from pyraft_fast._server.process.restored_machines import is_machine_title
 from pyraft_fast._storage.disk import OsDisk, failing, replacing_file
-from pyraft_fast._storage.snapshot import Meta, verify_snapshot
+from pyraft_fast._storage.snapshot import Meta, read_items, verify_snapshot
 from pyraft_fast._tools.data.timeline import wall_ms_of
 
 
@@ -26,8 +30,27 @@ def write_file(path: str, pieces: Iterable[bytes]) -> Meta:
         return verify_snapshot(temporary)
 
 
-def shown(path: str, meta: Meta) -> str:
-    """Describe a backup in one line."""
+def shown(path: str, meta: Meta, contents: str = "the data") -> str:
+    """Describe a verified backup in one line."""
     stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(wall_ms_of(meta) / 1000))
     size = size_of(os.path.getsize(path))
-    return f"{meta.keys:,} keys as of {stamp} UTC, {size}; all checksums match"
+    return f"{contents} as of {stamp} UTC, {size}; all checksums match"
+
+
+def count_contents(path: str) -> str:
+    """Count a backup's keys and items as `status` does. Its header counts our own records too."""
+    counts: Counter[int | str] = Counter()
+    title: int | str = 0
+    for key, code, _, _ in read_items(path):
+        if code == DATABASE:
+            title = key
+        elif code != ABSENT and code not in KEYLESS:
+            counts[title] += 1
+
+    keys = sum(count for title, count in counts.items() if isinstance(title, int))
+    titles = [title for title in counts if isinstance(title, str) and is_machine_title(title)]
+    items = sum(counts[title] for title in titles if split_title(title)[1])
+    text = f"{keys:,} key{'s' * (keys != 1)}"
+    if machines := ", ".join(sorted({split_title(title)[0] for title in titles})):
+        text += f", {items:,} item{'s' * (items != 1)} of machines ({machines})"
+    return text

@@ -6,6 +6,7 @@ while it ran. If the log ends early or has a gap, it reports why.
 
 from __future__ import annotations
 
+import contextlib
 import os
 from abc import ABC, abstractmethod
 from collections import deque
@@ -18,6 +19,7 @@ from pyraft_fast._server.link.members import Members, read_members
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OsDisk, failing, read_file
 from pyraft_fast._storage.manifest import has_lost_end, lost_tail, synced_offset
+from pyraft_fast._storage.outcomes import OutcomeFiles, OutcomeRecord
 from pyraft_fast._storage.segments import Segment, find_segments
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
 from pyraft_fast._storage.write_groups import WriteGroup, parse_group
@@ -91,6 +93,10 @@ class History(ABC):
     def entries(self, behind: int) -> Iterator[bytes]:
         """The log records after index `behind`, in order. There may be gaps."""
 
+    @abstractmethod
+    def outcomes(self, behind: int, last: int) -> Iterator[OutcomeRecord]:
+        """The recorded outcomes of those entries, up to `last` at least, sorted by index."""
+
 
 class NodeHistory(History):
     """The files of one node. `files` is its folder, or a list of logs and snapshots in it.
@@ -113,6 +119,8 @@ class NodeHistory(History):
         # In this order, because the node may still be writing.
         self._synced = synced_offset(folder, self._segments[-1].head)
         self._newest = self._read(self._segments[-1])
+        incarnation = self._segments[-1].head.identity.incarnation
+        self._outcomes = OutcomeFiles(os.path.abspath(folder), self.nid, incarnation)
         self._has_lost_end = folder in files and self._lacks_newest(folder, shown)
         for name in reversed(names.snapshots(shown, self.nid)):
             try:
@@ -159,6 +167,11 @@ class NodeHistory(History):
         self.uncommitted = len(waiting)
         for _, record in waiting:
             yield record
+
+    def outcomes(self, behind: int, last: int) -> Iterator[OutcomeRecord]:
+        """An entry has two records if a replay has changed it. The later one stays behind."""
+        with contextlib.suppress(OSError):  # the entries then count as unchecked
+            yield from sorted(self._outcomes.read(behind), key=lambda record: record.index)
 
     def _written(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
         """The log's groups in the order they were written, as (commit index, [(index, record)]).

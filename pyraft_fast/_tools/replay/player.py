@@ -31,6 +31,7 @@ from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.replay.differences import held_by
 from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from pyraft_fast._tools.replay.history import History
+from pyraft_fast._tools.replay.outcome_check import ReplayCheck
 from pyraft_fast._tools.replay.states import blocks, words_of
 from pyraft_fast._tools.replay.tracer import Trace, Tracer, Words
 from pyraft_fast.errors import CommandError, DamagedFile, RaftException, broken
@@ -197,6 +198,8 @@ class Player(Engine):
                 continue
         if applier.index != index:
             raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
+        check = ReplayCheck(self._host.store.outcome, self.past.outcomes(index, until))
+        applier.check_with(check)
         repairs: list[int] = []
         self._host.store.databases.repairs.on_entry = lambda _: repairs.append(applier.index)
         gap, goes_on = "", False
@@ -217,6 +220,9 @@ class Player(Engine):
             "changed": applier.changed(),
             "surely_edited": applier.surely_edited(),
             "superseded": applier.superseded(),
+            "differing": check.differing,
+            "differing_index": check.differing_index,
+            "unchecked_count": check.unchecked_count,
             "repairs": repairs,
             "has_results": bool(applier.results.state_id),
             "goes_on": goes_on,

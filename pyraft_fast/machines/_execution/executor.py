@@ -16,6 +16,7 @@ from pyraft_fast._commands.blocking import Wait, anything
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.computed import Executor, Interrupted, MakeFailure
 from pyraft_fast._commands.state.copies import copied
+from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._commands.state.results import (
     Delta,
     LoggedResult,
@@ -43,7 +44,6 @@ from pyraft_fast.machines._execution.runner import CommandRun
 from pyraft_fast.machines._state.in_flight import CallChanges, InFlight
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
-from pyraft_fast.machines._state.views import SPARE
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.protocol.replies import as_data

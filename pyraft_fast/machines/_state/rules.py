@@ -39,6 +39,7 @@ class MachineRules:
         self.has_key_ranges = level >= rules.KEY_RANGES
         self.has_own_codecs = level >= rules.OWN_CODECS
         self.flushes_tables = level >= rules.FLUSHED_TABLES
+        self.records_kinds = level >= rules.RECORDED_KINDS
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

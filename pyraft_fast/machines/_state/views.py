@@ -19,7 +19,6 @@ from pyraft_fast.machines._state.overlay import Overlay
 logger = get_logger(__name__)
 
 END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
-SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 READ_NAMES: Final = 1 << 14  # hashed at a time
 CACHED_ITEMS: Final = 64  # that can be prefetched together
 

@@ -10,6 +10,7 @@ import msgspec
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.state.kinds import Kinds
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines._classes.shape import VERSION
 from pyraft_fast.machines._versions.problems import Problem, read_problem
@@ -42,6 +43,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     texts: dict[str, dict[str, bool]] = {}
     secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
     has_own_codecs: bool = False  # it was recorded at level 9 or later; see `description`
+    kinds: Kinds | None = None
 
     def has(self, kind: Problem) -> bool:
         """Whether its problem is of this kind."""

@@ -15,11 +15,11 @@ from itertools import product
 from typing import Any
 
 from pyraft_fast._commands.state.computed import Interrupted
+from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import FieldMigration
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._state.views import SPARE
 from pyraft_fast.machines._values.leaves import members_of
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.plain import decode

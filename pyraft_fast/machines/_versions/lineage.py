@@ -197,6 +197,8 @@ class Lineage:
         }
         if entry.version == release.version:
             recorded["former"] = self._former_checksums(release, new)
+        if rules.records_kinds:
+            recorded["kinds"] = release.kinds
         if rules.keeps_removed_fields:
             recorded["removed"] = self._removed(release)
             recorded["calls"] = entry.calls | new.calls
@@ -294,6 +296,8 @@ class Lineage:
         if entry.version != release.version or release.description is not self._to_record(release):
             return False
         if entry.schema != release.schema:
+            return False
+        if entry.kinds != release.kinds and self.transaction.current_rules().records_kinds:
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
         has_calls = self._has_calls(release) and entry.secrets == release.description.secrets

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
+from pyraft_fast._commands.state.kinds import Kinds
 from pyraft_fast._commands.state.results import unpack_result
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
@@ -210,6 +211,10 @@ class Registry(MachineVersions):
 
     def stored_version(self, machine: str) -> int:
         return catalog.stored_version(self._transaction.databases, machine)
+
+    def kinds_of(self, machine: str, version: int) -> Kinds | None:
+        lineage = self.lineages.get(machine)
+        return None if lineage is None else lineage.releases.get(version, lineage.newest).kinds
 
     def active_version(self, command: str) -> int:
         return self._owners[command].active

@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import Any
 
 from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.state.kinds import Kinds
 from pyraft_fast._commands.state.timer_holds import TIMER_FIELDS
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._keyspace import get_untracked
@@ -81,6 +82,7 @@ class Release:
         self.tables: dict[str, StoredDict] = {
             name: vars(machine)[self.shape.attribute(name)] for name in self.shape.tables
         }
+        self.kinds = Kinds(getattr(machine, "__raft_kind__", ""), sorted(self.shape.timers))
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
         # The version that `migrate` was written for; 0 if it comes from a general base class.
         owner = next(vars(cls) for cls in self.shape.kind.__mro__ if "migrate" in vars(cls))

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from dataclasses import replace
+from datetime import timedelta, timezone
 from pathlib import Path
 from typing import Any
 
@@ -14,14 +16,17 @@ from pyraft_fast import Machine, Timers, write
 from pyraft_fast._commands.state.agreement import MACHINES as CATALOG
 from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast._commands.state.codes import DATABASE
-from pyraft_fast._server.process.restore import put_beside
+from pyraft_fast._commands.state.kinds import Kinds
+from pyraft_fast._commands.state.timer_holds import clock_correction
+from pyraft_fast._server.process.restore import Backup, finish_adjusting, put_beside
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._storage import snapshot
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.schema import schema_of
+from pyraft_fast.machines._classes.timers import Timer
+from pyraft_fast.machines._versions import catalog
 from pyraft_fast.ready import Config, Locks, Queue
+from pyraft_fast.ready.config import Value
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench
 from tests.unit.ready.started import started
@@ -38,6 +43,8 @@ class Doors(Locks):
 
 
 class Lookalike(Machine):
+    entries: dict[str, Value]
+    names: dict[int, str]
     version: int = 0
 
     @write
@@ -63,9 +70,11 @@ def back_up(node: Any, folder: Path) -> None:
 
 
 @contextmanager
-def restored(folder: Path) -> Iterator[Any]:
-    put_beside(str(folder / "backup"), str(folder), "new")
+def restored(folder: Path, has_classes: bool = True) -> Iterator[Any]:
+    put_beside(Backup(str(folder / "backup")), str(folder), "new")
     with started(folder, *MACHINES) as node:
+        kinds_of = node.machines.versions.kinds_of if has_classes else lambda *_: None
+        finish_adjusting(str(folder), "new", kinds_of)
         with node.data_lock:
             store = node.store
             for item in snapshot.read_items(str(folder / NodeFile.LOAD.name_for("new"))):
@@ -74,6 +83,13 @@ def restored(folder: Path) -> Iterator[Any]:
                 else:
                     store.load_item(*item)
         yield node.sync
+
+
+def forget_kinds(store: Any) -> None:
+    """Make the catalog one of level 9."""
+    entries = store.databases.enter(CATALOG).data
+    for name in [*entries]:
+        entries[name] = catalog.decode(entries[name]).but(kinds=None).encode()
 
 
 def draw(calls: Any, name: str) -> list[int]:
@@ -98,17 +114,19 @@ def test_counters_rise_with_every_restore_of_a_backup(tmp_path: Path, was_used: 
 
 
 @pytest.mark.parametrize("was_used", [True, False])
-def test_counters_rise_if_only_the_catalog_names_machines(tmp_path: Path, was_used: bool) -> None:
+@pytest.mark.parametrize("has_kinds", [True, False])
+def test_counters_rise_by_the_catalog_or_else_by_the_classes(tmp_path, was_used, has_kinds):
     with closing(Cluster(*MACHINES, nodes=1)) as cluster:
         node = cluster.node
         node.sync[Lookalike].set()
         if was_used:
             draw(node.sync, "a")
-        for kind in MACHINES:  # as a real leader does; a test cluster keeps no catalog
-            entry = CatalogEntry(version=1, schema=schema_of(shape_of(kind)))
-            node.store.databases.enter(CATALOG).data[kind.machine_name] = entry.encode()
+        cluster.upgrade()  # a test cluster records its classes only then
+        node = cluster.node
+        if not has_kinds:
+            forget_kinds(node.store)
         node.checkpoint(str(tmp_path / "backup"))
-    with restored(tmp_path) as calls:
+    with restored(tmp_path, has_classes=not has_kinds) as calls:
         assert all(10**15 < number < 2**53 for number in draw(calls, "a"))
         assert calls[Lookalike].set() == 2
 
@@ -131,22 +149,51 @@ def test_the_restored_state_keeps_its_meaning(tmp_path: Path) -> None:
         assert calls[Lookalike].set() == 2
 
 
+def test_a_start_without_the_classes_of_an_old_backup_warns(tmp_path: Path, caplog: Any) -> None:
+    with closing(Cluster(Mail, nodes=1)) as cluster:
+        cluster[Mail].put("a")
+        forget_kinds(cluster.node.store)
+        cluster.node.checkpoint(str(tmp_path / "backup"))
+    with restored(tmp_path, has_classes=False):
+        assert "this program lacks them: mail. " in caplog.text
+
+
 class Alarm(Machine):
     timers: Timers
+    history: dict[str, Timer]
 
     @write
     def ring(self) -> None: ...
 
 
-def test_a_restored_timer_keeps_the_correction_of_its_clock(tmp_path: Path) -> None:
+def set_alarms(alarm: Alarm) -> None:
+    alarm.timers.after(5, key="delay").ring()
+    alarm.timers.at(alarm.now, key="date").ring()
+    alarm.timers.after(5, key="moved").ring()
+    alarm.timers["moved"].due = alarm.now.astimezone(timezone(timedelta(hours=1)))
+    alarm.history["record"] = replace(alarm.timers["delay"])
+
+
+@pytest.mark.parametrize("has_kinds", [True, False])
+def test_only_timers_keep_the_correction_of_their_clock(tmp_path: Path, has_kinds: bool) -> None:
     run = Bench(Alarm).migrate()
-    run.store.now_ms = 10**12
-    run(lambda m: (m.timers.after(5, key="a").ring(), m.timers.at(m.now, key="b").ring()))
+    run(set_alarms)
+    if not has_kinds:
+        forget_kinds(run.store)
     agreement = Agreement(5, {}, 7_200_000).encode()
     meta = snapshot.Meta(1, 1, 1, 10**12, b"", {}, 0, agreement=agreement)
     snapshot.write_snapshot(str(tmp_path / "backup"), meta, iter(run.store.dump_items()))
-    put_beside(str(tmp_path / "backup"), str(tmp_path), "new")
-    items = snapshot.read_items(str(tmp_path / NodeFile.LOAD.name_for("new")))
-    timers = [decode(item.value) for item in items if item.key in ("a", "b")]
-    found = [(timer["due"].timestamp() - 10**9, timer["clock"]) for timer in timers]
-    assert found == [(7205, ""), (0, "")]
+    put_beside(Backup(str(tmp_path / "backup")), str(tmp_path), "new")
+
+    note = Path(NodeFile.UNADJUSTED.path(str(tmp_path), "new"))
+    assert note.exists() != has_kinds
+    for text in [] if has_kinds else [note.read_bytes()] * 2:  # as if the first start was killed
+        note.write_bytes(text)
+        finish_adjusting(str(tmp_path), "new", lambda *_: Kinds(timers=["timers"]))
+
+    expected = {"delay": 7200, "date": 0, "moved": 7200, "record": 0}
+    assert expected == {
+        item.key: clock_correction(decode(item.value)["clock"], 0).total_seconds()
+        for item in snapshot.read_items(NodeFile.LOAD.path(str(tmp_path), "new"))
+        if item.key in expected
+    }

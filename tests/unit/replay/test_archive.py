@@ -27,6 +27,7 @@ from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._server.sharding.state import ENTRY, STORE
 from pyraft_fast._storage.disk import OsDisk
+from pyraft_fast._storage.outcomes import OutcomeRecord, encode_outcomes
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast._tools.data import archiver, inspector
 from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name, entries_name
@@ -376,6 +377,7 @@ class FakeCluster:
         self.log, self.clock_ms = EntryLog(self), EPOCH_MS + 30_000 * DAY
         self.export, self.unapplied = LogExport(self.log, lambda: self.now), 0
         self.items: list[Any] = []
+        self.outcomes: list[OutcomeRecord] = []
         self._cluster = ClusterState("127.0.0.1:1,127.0.0.1:2")
         self.full_port = 0  # of a node that cannot write a snapshot
 
@@ -387,6 +389,9 @@ class FakeCluster:
     def command(self, name: str, *words: Any) -> Any:
         if self.is_down:
             raise ClusterDown("no leader")
+        if name == "RAFT.ENTRIES" and "OUTCOMES" in words:
+            wanted = range(words[0], words[0] + words[2])
+            return text(encode_outcomes(one for one in self.outcomes if one.index in wanted))
         if name == "RAFT.ENTRIES":
             *head, pieces = self.export.read(7, *words)
             return [*head, list(map(text, pieces))]
@@ -411,6 +416,16 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
 
 def spans(folder: Path) -> list[tuple[int, int]]:
     return [file[:2] for file in Archive(str(folder)).entries]
+
+
+def test_outcomes_stay_with_their_entries_when_files_merge(cluster: Any, tmp_path: Path) -> None:
+    cluster.outcomes = [OutcomeRecord(index - 1, index, 1, 0, index) for index in (11, 14, 15, 18)]
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    for _ in range(5):
+        follower.step()
+        cluster.grow(2)
+    assert spans(tmp_path)[:2] == [(11, 16), (11, 12)]
+    assert list(open_history(str(tmp_path), None).outcomes(11, 18)) == cluster.outcomes[1:]
 
 
 def test_an_archiver_outlasts_an_outage_a_restart_and_a_gap(cluster: Any, tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ from pyraft_fast.errors import StorageError
 
 MOMENT = rewind.Moment(BEGINNING, 9, 0, 0)
 CLEAN = {"missing": [], "surely_edited": [], "changed": [], "repairs": [], "index": MOMENT.last}
+CLEAN |= {"differing": [], "differing_index": 0, "unchecked_count": 0}
 
 
 @pytest.fixture

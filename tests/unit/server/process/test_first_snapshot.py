@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.codes import LIST, PLAIN, WATCH
+from pyraft_fast._commands.state.codes import EXPIRING_HASH, LIST, PLAIN, WATCH
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._server.process.restore import restore, write_first
+from pyraft_fast._server.process.restore import Backup, restore, write_first
 from pyraft_fast._storage.legacy import TTL_KEY
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.snapshot import Item, Meta, read_items, read_meta, write_snapshot
@@ -25,7 +25,7 @@ def restored(folder: Path, items: Any, time_ms: int = 1000, behind_ms: int = 0) 
     path = str(folder / "backup")
     meta = Meta(7, 9, 1, time_ms, b"", {}, 0, agreement=Agreement(LEVEL).encode())
     write_snapshot(path, meta, items)
-    restore(path, str(folder), "1", behind_ms=behind_ms)
+    restore(Backup(path, behind_ms=behind_ms), str(folder), "1")
     return list(read_items(first_path(folder)))
 
 
@@ -39,6 +39,12 @@ def test_a_key_keeps_its_lifetime_if_the_old_clocks_were_slow(tmp_path: Path) ->
     assert (read_meta(first_path(tmp_path)).time_ms, item.deadline_ms) == (1500, 6500)
 
 
+def test_so_does_a_field_unless_it_ends_at_a_date(tmp_path: Path) -> None:
+    fields = ["lifetime", "1", 6000, "date", "1", -6000, "lasting", "1", None]
+    (item,) = restored(tmp_path, [("a", EXPIRING_HASH, fields, None)], behind_ms=500)
+    assert item.value[2::3] == [6500, -6000, None]
+
+
 def test_fencing_tokens_grow_even_if_the_old_clocks_were_ahead(tmp_path: Path) -> None:
     ahead_ms = int(time.time() + 3600) * 1000
     items = restored(tmp_path, Bench(Locks).migrate().store.dump_items(), time_ms=ahead_ms)
@@ -49,7 +55,7 @@ def test_fencing_tokens_grow_even_if_the_old_clocks_were_ahead(tmp_path: Path) -
 def test_a_snapshot_of_pyraft_keeps_its_types_and_deadlines(tmp_path: Path) -> None:
     path = tmp_path / "backup"
     path.write_text(repr({"text": "ab", "jobs": ["a", "b"], TTL_KEY: {"text": 4_000_000_000.5}}))
-    restore(str(path), str(tmp_path), "1")
+    restore(Backup(str(path)), str(tmp_path), "1")
     assert list(read_items(first_path(tmp_path))) == [
         ("text", PLAIN, "ab", 4_000_000_000_500),
         ("jobs", LIST, ["a", "b"], None),

@@ -1,0 +1,172 @@
+"""Adjusts the machines in a backup for the new cluster, and says what it has done.
+
+Two things need that. The counters of our ready-made machines must jump ahead (`counters`), and
+timers name a setting of the old cluster's clock (`timer_holds`). We touch only what is known to be
+one of those, and there are two ways to know:
+
+    restore            has no classes, but from level 10 on the catalog has each machine's kind
+    the first start    has the classes, and adjusts what is left before it founds the cluster
+
+Both run the same `Adjuster` over the items. `Unadjusted` is what the first hands to the second.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, TypeAlias
+
+import msgspec
+
+from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.codes import DATABASE, PLAIN
+from pyraft_fast._commands.state.counters import COUNTERS, Item, State, advanced
+from pyraft_fast._commands.state.kinds import Kinds, RecordedKinds, read_kinds, split_title
+from pyraft_fast._commands.state.timer_holds import ALL, HOLDS, may_be_timer, with_clock_reset
+
+TASK_LOCK: Final = "leader-tasks"  # that name is ours, and its class is added only for a task
+KindsOf: TypeAlias = Callable[[str, int], Kinds | None]  # by a machine's name and version
+
+
+def is_machine_title(title: str) -> bool:
+    """Whether a named store has live data of a machine, and is none of the node's own."""
+    return "@" not in title and ":" not in title and title not in (SESSIONS, ANSWERS, HASHES)
+
+
+class Unadjusted(msgspec.Struct):
+    """The parts of a backup whose kind the catalog does not have."""
+
+    shift_ms: int  # of the old cluster's clock
+    machines: dict[str, int] = {}  # with their versions; 0 for one that is not in the catalog
+    tables: set[str] = set()  # the titles of those that may hold timers, if there is a shift
+    seed: bytes = b""  # of the file that they are in, so that no file is adjusted twice
+
+
+class Adjuster:
+    """One pass over a backup's items, by the kinds in its catalog. Counters rise to `floor`."""
+
+    def __init__(self, shift_ms: int, floor: int, holds_timers: bool = False) -> None:
+        self._shift_ms = shift_ms
+        self._floor = floor
+        self._holds_timers = holds_timers
+        self._catalog: defaultdict[str, RecordedKinds] = defaultdict(RecordedKinds)
+        self._counters: dict[str, str] = {}  # the machines that have one, with their kinds
+        self.unadjusted = Unadjusted(shift_ms)
+        self.notices: list[str] = []  # sentences for the operator
+        self.timer_count = 0
+        self.are_timers_held = False
+
+    def adjust(self, items: Iterable[Item]) -> Iterator[Item]:
+        """Yield the items of the new cluster. The catalog comes before all machines' stores."""
+        return self._advance_counters(self._adjust_timers(self._read_catalog(items)))
+
+    def add_machine(self, machine: str) -> None:
+        """The backup has a machine of this name. It may have no items yet."""
+        recorded = self._catalog[machine]
+        kinds = Kinds("TaskLock") if machine == TASK_LOCK else recorded.kinds
+        if kinds is None:
+            self.unadjusted.machines[machine] = recorded.version
+            return
+        self.unadjusted.machines.pop(machine, None)
+        if kinds.machine in COUNTERS:
+            self._counters[machine] = kinds.machine
+
+    def _has_timers(self, title: str) -> bool | None:
+        machine, table = split_title(title)
+        return self._catalog[machine].has_timers(table)
+
+    def _read_catalog(self, items: Iterable[Item]) -> Iterator[Item]:
+        title: int | str = 0
+        for item in items:
+            if item[1] == DATABASE:
+                title = item[0]
+                if isinstance(title, str) and is_machine_title(title):
+                    self.add_machine(split_title(title)[0])
+            elif title == MACHINES:
+                self._catalog[item[0]] = read_kinds(item[2])
+                self.add_machine(item[0])
+            yield item
+
+    def _adjust_timers(self, items: Iterable[Item]) -> Iterator[Item]:
+        title = ""
+        has_timers: bool | None = False
+        for key, code, stored, deadline in items:
+            if code == DATABASE:
+                title = str(key)
+                has_timers = self._has_timers(title) if "." in title else False
+            elif has_timers:
+                self.timer_count += is_machine_title(title)
+                stored = with_clock_reset(stored, self._shift_ms)
+            elif has_timers is None and may_be_timer(title, stored):
+                # We count these too: a needless hold is announced, and a missing one does harm.
+                self.timer_count += 1
+                if self._shift_ms:
+                    self.unadjusted.tables.add(title)
+            else:
+                has_timers = False  # all items of a table have one type
+                self.are_timers_held |= title == HOLDS and key == ALL
+            yield key, code, stored, deadline
+
+        if self._holds_timers and self.timer_count and not self.are_timers_held:
+            self.are_timers_held = True
+            yield HOLDS, DATABASE, None, None
+            yield ALL, PLAIN, True, None
+
+    def _advance_counters(self, items: Iterable[Item]) -> Iterator[Item]:
+        """Hold back the stores of the machines with a counter, and yield them last."""
+        states: defaultdict[str, State] = defaultdict(lambda: defaultdict(dict))
+        held: dict[str, Item] | None = None
+        for item in items:
+            if item[1] == DATABASE:
+                machine, _, part = str(item[0]).partition(".")
+                held = states[machine][part] if machine in self._counters else None
+            elif held is not None:
+                held[item[0]] = item
+            if held is None:
+                yield item
+
+        for machine, kind in sorted(self._counters.items()):
+            state = advanced(states[machine], COUNTERS[kind], self._floor)
+            numbers = f"The {COUNTERS[kind].numbers} of {machine}"
+            if state is None:
+                state = states[machine]
+                self.notices.append(f"{numbers} may repeat, since its types differ from {kind}'s.")
+            else:
+                self.notices.append(f"{numbers} jump ahead, so that none is issued twice.")
+            for part, stored in state.items():
+                if stored:
+                    yield f"{machine}.{part}" if part else machine, DATABASE, None, None
+                    yield from stored.values()
+
+
+class ClassAdjuster(Adjuster):
+    """The pass at the first start. It asks the program's classes, about what is `left` alone."""
+
+    def __init__(self, left: Unadjusted, floor: int, kinds_of: KindsOf) -> None:
+        super().__init__(left.shift_ms, floor)
+        self._timers: set[str] = set()
+        for title in left.tables:
+            machine, table = split_title(title)
+            kinds = kinds_of(machine, left.machines.get(machine, 0))
+            if kinds is not None and table in kinds.timers:
+                self._timers.add(title)
+
+        self.lacking: list[str] = []  # the machines for which the program has no class
+        for machine, version in sorted(left.machines.items()):
+            kinds = kinds_of(machine, version)
+            if kinds is None:
+                self.lacking.append(machine)
+            elif kinds.machine in COUNTERS:
+                self._counters[machine] = kinds.machine
+
+    @property
+    def has_work(self) -> bool:
+        """Whether the pass would change anything."""
+        return bool(self._counters or self._timers)
+
+    def add_machine(self, machine: str) -> None:
+        """The first pass has dealt with the kinds in the catalog."""
+
+    def _has_timers(self, title: str) -> bool:
+        return title in self._timers
