@@ -13,6 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table
@@ -139,7 +140,14 @@ class Limits(Machine):
             return left <= seconds + SAME_END_SECONDS
         # A daily limit may pass the seconds until midnight, which are fewer in each call.
         tolerance = min(SAME_END_SECONDS, window.seconds / 10)
-        return limit == window.limit and abs(seconds - left) <= tolerance
+        if not abs(seconds - left) <= tolerance:
+            return False
+        if limit is not None or self._work.store.level < rules.WINDOWS_BY_END:
+            return limit == window.limit
+
+        # `give_back` and `amount` name no limit, so the end has to do. But if a window of 60
+        # seconds has just ended, they mean that one, and not an hour that has 60 seconds left.
+        return all(other.seconds != seconds for other in self.window_lengths[name])
 
     def _open_window(self, name: str, seconds: float | None, limit: int) -> Window:
         others = self._windows_of(name)

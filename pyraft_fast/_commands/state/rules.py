@@ -91,3 +91,4 @@ DICTS_AS_TREES: Final = 10  # the commands for hashes and for trees take each ot
 NAMED_SOURCES: Final = 10  # a handler's fingerprint says which definition has which source
 RESTARTS_RESUME: Final = 10  # a suspension ends once one side of the difference has been restarted
 RECORDED_KINDS: Final = 10  # the catalog names ready-made machines and fields of timers
+WINDOWS_BY_END: Final = 10  # `Limits.give_back` and `amount` find a window by its end, like `use`

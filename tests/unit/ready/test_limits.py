@@ -10,6 +10,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Limits
 from pyraft_fast.ready.limits import WINDOWS_MAX
 from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench
 
 
 @pytest.fixture
@@ -57,3 +58,24 @@ def test_odd_numbers_do_not_lift_a_limit(cluster: Cluster) -> None:
         use("bob", 5, 60 + 10 * number)
     with pytest.raises(CommandError, match="pass the same `seconds`"):
         use("bob", 5, 1000)
+
+
+@pytest.mark.parametrize(("level", "amounts"), [(10, [30, 20, 20]), (9, [0, 0, 30])])
+def test_units_are_given_back_by_the_seconds_until_midnight(level: int, amounts: list[int]) -> None:
+    write = Bench(Limits, level=level)
+    write.store.begin(1_000_000)
+    write(lambda limits: limits.use("ann", 100, 40_000, amount=30))
+    write.store.begin(1_600_000)
+    assert amounts == [
+        write(lambda limits: limits.amount("ann", 39_400)),
+        write(lambda limits: limits.give_back("ann", 10, 39_400)),
+        write(lambda limits: limits.amount("ann")),
+    ]
+
+
+def test_units_of_an_ended_window_do_not_go_to_a_longer_one(cluster: Cluster) -> None:
+    limits = cluster[Limits]
+    limits.use("ann", 99, 600, amount=9)
+    limits.use("ann", 10, 60, amount=4)
+    cluster.pass_time(540)
+    assert (limits.give_back("ann", 4, seconds=60), limits.amount("ann")) == (0, 9)
