@@ -58,6 +58,7 @@ class Schedule(Machine):
     passed: int = 0  # the last slot that was processed
     claim_owners: dict[str, str]  # who has last claimed each job's current run
     next_starts: dict[str, datetime]  # where new times begin, for jobs changed during a run
+    withdrawn_runs: Table[str, bool]  # cancelled or replaced while claimed; see `_withdraw`
 
     @write
     def every(
@@ -103,11 +104,13 @@ class Schedule(Machine):
             later_seconds = known.due.timestamp() - time.timestamp()
             if 0 <= later_seconds < SAME_TIME_SECONDS:
                 return  # a repeated call must not end the lease of a worker
+        self._withdraw(name)
         self._plan(Run(name, time, None, body))
 
     @write(grows=False)
     def cancel(self, name: str) -> bool:
         """Removes a job; false if it does not exist."""
+        self._withdraw(name)
         self._leave_slot(name)
         self.asleep.pop(name, None)
         self.awake.pop(name, None)
@@ -160,6 +163,8 @@ class Schedule(Machine):
         if is_upgraded(self) and self.claim_owners.get(name, "") != owner:
             return False
         if run.every is None:
+            if self._remembers_withdrawn():
+                self.claim_owners.pop(name, None)  # a completed run needs no record
             return self.cancel(name)
         if name in self.next_starts:
             self._move_run(run, self.next_starts[name], run.every)
@@ -176,6 +181,22 @@ class Schedule(Machine):
 
     def _has_claim(self, name: str, due: datetime, owner: str) -> bool:
         return self.claim_owners.get(name) == owner and self.runs[name].due == due
+
+    def _remembers_withdrawn(self) -> bool:
+        return self._work.store.level >= rules.WITHDRAWN_RUNS
+
+    def _withdraw(self, name: str) -> None:
+        """Remember a job's run before it is removed, if a worker has claimed it.
+
+        That worker will still call `done` with the run's name and time, so `_plan` must not give
+        both to another run. Workers can be late, so the record outlasts the lease by a day.
+        """
+        if not (self._remembers_withdrawn() and name in self.claim_owners):
+            return
+        lease_end = self.asleep.get(name, 0) % PART_STEP / SLOTS
+        key = _key_of(self.runs[name])
+        self.withdrawn_runs.set(key, True, keep_expiry=False)
+        self.withdrawn_runs.expire(key, max(0, lease_end - self.now.timestamp()) + DAY_SECONDS)
 
     def _move_run(self, run: Run, first: datetime, seconds: float) -> None:
         """Give a job the times that begin at `first`, without making up for the past ones."""
@@ -196,6 +217,9 @@ class Schedule(Machine):
             due = known.due.timestamp()
             if due <= self.now.timestamp() and 0 <= due - run.due.timestamp() < SAME_TIME_SECONDS:
                 run.due = known.due + timedelta(microseconds=1)
+        while self._remembers_withdrawn() and _key_of(run) in self.withdrawn_runs:
+            # Adding resets `fold`, which would move a time in a repeated hour back by that hour.
+            run.due = (run.due + timedelta(microseconds=1)).replace(fold=run.due.fold)
         self.runs[run.name] = run
         self.claim_owners.pop(run.name, None)
         self.next_starts.pop(run.name, None)
@@ -274,6 +298,10 @@ class Schedule(Machine):
                         self.awake[name] = True
                 part += PART_STEP
         self.passed = now
+
+
+def _key_of(run: Run) -> str:
+    return f"{run.due.timestamp():.6f} {run.name}"
 
 
 def _last_in_series(first: datetime, seconds: float, until: datetime) -> datetime:

@@ -8,6 +8,7 @@ import pytest
 
 from pyraft_fast.ready import Schedule, schedule
 from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench
 
 
 def test_a_recurring_job_may_begin_at_a_time_without_a_zone() -> None:
@@ -29,6 +30,36 @@ def test_finishing_a_replaced_run_leaves_its_replacement() -> None:
             claimed.append(jobs.claim())
         assert [run.body for run in claimed] == ["first", "second", "third"]
         assert [jobs.done(run.name, run.due) for run in claimed] == [False, False, True]
+
+
+@pytest.mark.parametrize("is_claimed", [False, True])
+@pytest.mark.parametrize("detour", ["cancel", "postpone"])
+def test_finishing_a_withdrawn_run_leaves_its_replacement(detour: str, is_claimed: bool) -> None:
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs, time = cluster[Schedule], cluster.now
+        jobs.at("mail", time, "old")
+        old = jobs.claim(wait=1)
+        if detour == "cancel":
+            jobs.cancel("mail")
+        else:
+            jobs.at("mail", time + timedelta(hours=1), "old")
+        cluster.pass_time(600)
+        jobs.at("mail", time, "new")
+        jobs.at("mail", time, "new")
+        new = jobs.claim(wait=1) if is_claimed else jobs.all()[0]
+        assert [jobs.done(run.name, run.due) for run in (old, new)] == [False, True]
+
+        cluster.pass_time(86_000)
+        assert not cluster.node.store.databases.enter("schedule.withdrawn_runs").data
+
+
+def test_level_9_reuses_the_time_of_a_cancelled_run() -> None:
+    write = Bench(Schedule, level=9)
+    write.store.begin(1_000_000)
+    write(lambda jobs: jobs.at("mail", jobs.now))
+    due = write(lambda jobs: jobs.claim().due)
+    write(lambda jobs: (jobs.cancel("mail"), jobs.at("mail", due)))
+    assert write(lambda jobs: (jobs.runs["mail"].due, len(jobs.withdrawn_runs))) == (due, 0)
 
 
 def test_a_stuck_worker_cannot_touch_the_next_claim() -> None:
