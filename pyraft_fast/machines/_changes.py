@@ -84,6 +84,7 @@ class Changes(Generic[M]):
         self._kind = kind
         self._key = changed_key(kind)
         self._read_state = machines.reading(kind, self._feed.whole)
+        self._earlier_views = {*map(id, machines.earlier_parts(kind))}  # dicts have no hash
         self._read = read
         self.position = since  # of the last change returned
         self.number: int | None = None  # of the next change in the feed
@@ -157,12 +158,12 @@ class Changes(Generic[M]):
                     yield AGAIN_SECONDS
                     continue
                 self.number = feed.find(self.position)
-            if self.number is None:
+            record = None if self.number is None else feed.get(self.number)
+            if self.number is None or (record is not None and self._needs_migration(record)):
                 whole = yield from self._whole()
                 if whole is not None or feed.has_ended:
                     return whole
                 continue
-            record = feed.get(self.number)
             if record is not None:
                 self.number += 1
                 if record.view.key == self._key and self._is_new(record):
@@ -177,6 +178,14 @@ class Changes(Generic[M]):
                     feed.leave(waiting)
             elif feed.get(self.number) is None:  # check again: it may just have arrived
                 self.number = None  # it was dropped
+
+    def _needs_migration(self, record: BufferedChange) -> bool:
+        """Whether an earlier version has made a change that the reader has yet to see.
+
+        During a rollout, version 1 may still store euros while this reader expects cents. Only the
+        migration can translate that, so the reader waits for the whole state in its own version.
+        """
+        return id(record.view) in self._earlier_views and self._is_new(record)
 
     def _is_new(self, record: BufferedChange) -> bool:
         """Whether the reader has yet to see it. Its position may be from a node ahead of ours."""

@@ -133,6 +133,8 @@ class Machines:
                 self._parts.setdefault(view.title, (lineage, {}))[1][release.version] = view
                 if len(releases) == 1:
                     self._executor.sole_parts[view.title] = view
+                else:
+                    self._node.store.changes.on_expired[view.title] = partial(self._expired, view)
         tables = [*lineage.newest.tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             command = MachineCommand(name, lineage, self._executor)
@@ -197,6 +199,21 @@ class Machines:
             return None
         lineage, parts = owner
         return parts.get(lineage.active)
+
+    def _expired(self, view: StoreView, name: str) -> None:
+        """Report an expiry through the class in charge, since the key has that class's meaning."""
+        in_charge = self._find_part(view.title)
+        (view if in_charge is None else in_charge).expired(name)
+
+    def earlier_parts(self, kind: type[Machine]) -> list[StoreView]:
+        """The parts through which the earlier versions of a class see their stores."""
+        lineage = self.versions.lineages[kind.machine_name]
+        return [
+            view
+            for release in lineage.releases.values()
+            if release is not lineage.newest
+            for view in (release.machine._fields, *release.tables.values())
+        ]
 
     def remove_items(self, title: str, names: list[str]) -> None:
         """Remove items of a table as a write would, with or without its class. Raises TryAgain."""
