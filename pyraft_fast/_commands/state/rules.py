@@ -93,3 +93,4 @@ RESTARTS_RESUME: Final = 10  # a suspension ends once one side of the difference
 RECORDED_KINDS: Final = 10  # the catalog names ready-made machines and fields of timers
 WINDOWS_BY_END: Final = 10  # `Limits.give_back` and `amount` find a window by its end, like `use`
 WITHDRAWN_RUNS: Final = 10  # Schedule does not reuse the time of a run that a worker still has
+EXACT_CLASSES: Final = 10  # machines tell look-alike records apart, and do not rely on hashes

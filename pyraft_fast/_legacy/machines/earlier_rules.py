@@ -1,4 +1,4 @@
-"""The steps of `MachineRules` below level 9, and the choice of the rules for a level."""
+"""The steps of `MachineRules` below level 10, and the choice of the rules for a level."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from enum import Enum
 from functools import cache
 from typing import Any, Final
 
-from pyraft_fast._commands.state.rules import OWN_CODECS, STATED_EXPIRY
+from pyraft_fast._commands.state.rules import EXACT_CLASSES, OWN_CODECS, STATED_EXPIRY
 from pyraft_fast._legacy.machines.factories import item_lacks_varying, word_lacks_varying
 from pyraft_fast._legacy.machines.former_codecs import former_type
+from pyraft_fast._legacy.machines.level9_codecs import level9_type
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import StoreView
@@ -23,8 +24,15 @@ TEXTS: Final = (str, bytes, tuple)
 def rules_of(level: int) -> MachineRules:
     """The rules of a level, which all nodes of a process share."""
     if level >= OWN_CODECS:
-        return MachineRules(level)
+        return MachineRules(level) if level >= EXACT_CLASSES else Level9Rules(level)
     return Level8Rules(level) if level >= STATED_EXPIRY else EarlierRules(level)
+
+
+class Level9Rules(MachineRules):
+    """Stores values as release 0.9 does."""
+
+    def writer_of(self, form: ValueType) -> ValueType:
+        return level9_type(form)
 
 
 class Level8Rules(MachineRules):

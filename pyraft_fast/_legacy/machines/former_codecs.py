@@ -15,6 +15,7 @@ from typing import Any, get_args, get_origin
 import msgspec
 
 from pyraft_fast._legacy.machines.hooks import CopyingModel, rebuild_derived
+from pyraft_fast._legacy.machines.level9_codecs import level9_type, rebuilt
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values import models, records
@@ -84,14 +85,12 @@ class FormerBuilder(TreeBuilder):
 
 
 def former_type(form: ValueType) -> ValueType:
-    """A type with those codecs. If that release cannot even start with it, it keeps its own."""
+    """A type with those codecs. If that release cannot even start with it, it gets 0.9's."""
     if form.former is None:
         try:
-            former = ValueType(*form.declaration, new_builder=FormerBuilder)
+            former = rebuilt(form, FormerBuilder)
         except ConfigError:
-            former = form
-        former.traits.dropped = form.traits.dropped
-        former.readback = form.readback
+            former = level9_type(form)
         form.former = former.former = former
     return form.former
 

@@ -8,10 +8,11 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, Final, NoReturn
 
-from pyraft_fast._commands.state.rules import OWN_CODECS
+from pyraft_fast._commands.state.rules import EXACT_CLASSES, OWN_CODECS
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines import conversion, steps
 from pyraft_fast._legacy.machines.former_codecs import former_shape, former_type
+from pyraft_fast._legacy.machines.level9_codecs import level9_type
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
@@ -27,6 +28,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction, StoreVie
 from pyraft_fast.machines._values.arguments import reading
 from pyraft_fast.machines._values.fingerprinted import decoder_of
 from pyraft_fast.machines._values.model_codecs import Model
+from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
 
@@ -88,8 +90,8 @@ class EarlierLevels:
         """Choose the parts for a level."""
         self._restoring.close()
         lineages = [*self._lineages.values()]
-        if rules.AGREEMENTS <= level < OWN_CODECS:
-            self._use_former_codecs(lineages)
+        if rules.AGREEMENTS <= level < EXACT_CLASSES:
+            self._use_codecs(lineages, former_type if level < OWN_CODECS else level9_type)
         if level == rules.COMPUTED_WRITES:
             for lineage, _, method, run in self._commands:
                 traits = method.answer.traits
@@ -119,19 +121,20 @@ class EarlierLevels:
         for command in self._commands:
             self._adapt_command(*command, level)
 
-    def _use_former_codecs(self, lineages: list[Lineage]) -> None:
-        """Store and answer as release 0.8 does. The current codecs read its arguments."""
+    def _use_codecs(self, lineages: list[Lineage], old: Callable[[ValueType], ValueType]) -> None:
+        """Store and answer as an earlier release does. The current codecs read its arguments."""
         for lineage in lineages:
             for release in lineage.releases.values():
                 fields = release.machine._fields
-                codecs = {name: former_type(form) for name, form in fields.forms.items()}
+                codecs = {name: old(form) for name, form in fields.forms.items()}
                 self._replace(fields, codecs=codecs)
                 for table in release.tables.values():
-                    self._replace(
-                        table, names=former_type(table.names), value_codec=former_type(table.form)
-                    )
+                    keys = table.names.traits
+                    if not (keys.has_spellings or keys.has_changing_text):
+                        self._replace(table, spellings=None)  # a set is found in only one order
+                    self._replace(table, names=old(table.names), value_codec=old(table.form))
         for _, _, method, run in self._commands:
-            self._replace(run, form=former_type(method.answer))
+            self._replace(run, form=old(method.answer))
 
     def _adapt_command(
         self, lineage: Lineage, release: Release, method: Method, run: CommandRun, level: int

@@ -450,7 +450,7 @@ def _table(
         )
         for bare, full, place in zip(*pairs, (f"{where}, its keys", where), strict=True)
     )
-    if keys.traits.is_foreign and not (isinstance(keys.codec, Custom) and keys.is_fixed):
+    if keys.traits.is_foreign and not (isinstance(keys.codec, Custom) and keys.is_frozen):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
     if keys.traits.stated:
         raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")

@@ -205,7 +205,8 @@ class TimerTable(StoredDict):
         """A write with the codecs that store its arguments at this level."""
         rules = self.transaction.current_rules()
         method = self._writes[command]
-        return method if rules.has_own_codecs else method.with_forms(rules.writer_of)
+        is_current = all(rules.writer_of(form) is form for form in method.forms)
+        return method if is_current else method.with_forms(rules.writer_of)
 
     def _new_key(self) -> str:
         """Timers of the same instant run in the order of their keys, so these keys grow."""

@@ -57,7 +57,7 @@ class FrozenItems:
             values = self._shared_values
             if values is None:
                 values = [form.fetch(stored) for stored in self._values()]
-            if form.is_frozen:
+            if form.is_frozen and not form.traits.has_changing_hashables:
                 self._shared_values = values
             return dict(zip(self._keys(), values, strict=True))
 

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from copy import deepcopy
 from datetime import timedelta
 from typing import Any, Final, get_args, get_origin
@@ -144,6 +145,8 @@ class StoredDict(StoreView):
         # Values of this class need no check.
         self.kind = None if form.has_limits else form.kind
         is_respelled = names.traits.has_spellings or names.traits.has_changing_text
+        # Below level 10, the elements of such a set were stored in any order.
+        is_respelled = is_respelled or names.traits.has_unsortable_sets
         self.spellings = Spellings(self) if is_respelled else None
         self.is_iterated = self.has_read_items = False  # by the running command
         self.resizes = 0  # changes when it gains or loses a key, or the command ends
@@ -180,6 +183,7 @@ class StoredDict(StoreView):
                     is_legacy = not self.transaction.rules.has_exact_values
                     self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
                 has_one_name = self.spellings is None or self.names.traits.has_changing_text
+                has_one_name = has_one_name or not self.names.traits.has_spellings
                 if is_unchecked and has_one_name and self.names.name(key) != name:
                     raise msgspec.ValidationError(f"it would come back as {key!r:.100}")
             except msgspec.DecodeError as error:
@@ -207,9 +211,16 @@ class StoredDict(StoreView):
         name = names.name(key)
         if self.may_change_keys:
             self._warn_changed_key(key, name)
+        elif names.classes and not names.root.fits(key):
+            self._warn_other_class(key)
         if self.spellings is not None and not self.has(name):
             return self.spellings.find(key, name)
         return name
+
+    def _warn_other_class(self, key: Any) -> None:
+        """Names are made without the key's codec, which is what reports a look-alike record."""
+        with suppress(msgspec.ValidationError, TypeError, ValueError):
+            self.names.plain(key, False)
 
     def _warn_changed_key(self, key: Any, name: str) -> None:
         try:
@@ -622,7 +633,7 @@ def _may_change_keys(names: ValueType) -> bool:
     """Whether two keys may have one name, as 7 and "7" do in `int | str`."""
     traits = names.traits
     takes_any_text = traits.takes_text and StrType in traits.kinds and not traits.is_foreign
-    return takes_any_text or AnyType in traits.kinds
+    return takes_any_text or traits.has_mixed_scalars or AnyType in traits.kinds
 
 
 def _plain_parts(names: ValueType) -> tuple[type, ...]:

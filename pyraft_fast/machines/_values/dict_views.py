@@ -75,6 +75,9 @@ def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:
     form, names = table.form, table.in_order(backwards)
     # An inner call's savepoint refers to every value that it might have to restore.
     keeps_all = form.is_fixed or form.traits.is_opaque or table.transaction.savepoint is not None
+    if form.traits.has_changing_hashables:  # the level's codec says whether such changes count
+        codec = table.value_codec
+        keeps_all = keeps_all or codec.is_fixed or codec.traits.has_changing_hashables
     # A write stores the generated defaults that it has seen.
     keeps_all = keeps_all or (table.is_incomplete and table.overlay is not None)
     table.is_iterated = True

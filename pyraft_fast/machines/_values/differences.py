@@ -71,6 +71,7 @@ class Comparison:
     def __init__(self, given: Any, back: Any, counts_set: bool = False) -> None:
         self.differences: list[Difference] = []
         self.attributes: dict[Owner, list[Any]] = {}  # those that are not fields
+        self.conversions: set[tuple[type, type]] = set()  # of classes, even if nothing is lost
         self._counts_set = counts_set
         self._seen: dict[int, Any] = {}  # by id
         self._fields: dict[int, Any] = {}  # the objects in fields, once all of them are compared
@@ -122,6 +123,8 @@ class Comparison:
 
     def _compare_converted(self, given: Any, back: Any, owner: Owner) -> None:
         """Compare values of different classes."""
+        if not self._fields:  # attributes besides the fields are not stored
+            self.conversions.add((type(given), type(back)))
         if isinstance(given, Table | TableKeys | TableValues):  # walking it again could fetch items
             return
         if isinstance(given, Enum) and isinstance(back, Enum):  # an earlier version's member

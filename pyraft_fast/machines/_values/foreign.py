@@ -15,6 +15,7 @@ from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.codecs import Scalar
 from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.foreign_records import ForeignRecord, find_records
+from pyraft_fast.machines._values.immutable import is_immutable
 from pyraft_fast.machines._values.iterators import listed
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import plain
@@ -60,6 +61,8 @@ class Foreign(Custom):
         self._is_iterable = (get_origin(cls) or cls) is Iterable
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
+        # A class with a hash can be a key, but a write may still change it in place.
+        self.is_only_hashable = not (self.is_mutable or is_immutable(cls))
         parts = [*models.schema_parts(self._adapter.core_schema)]
         types = [part.get("type") for part in parts]
         records = [part for part in parts if part.get("type") in RECORD_SCHEMAS]

@@ -12,6 +12,7 @@ logger = get_logger(__name__)
 
 UNDECLARED_MAX: Final = 8  # warnings for one class, since a dict in its place may have any keys
 _UNDECLARED: Final[WeakKeyDictionary[Any, set[Any]]] = WeakKeyDictionary()
+_CONVERTED: Final[WeakKeyDictionary[type, WeakSet[type]]] = WeakKeyDictionary()
 _UNDERIVED: Final[WeakSet[Any]] = WeakSet()
 _FIELDS: Final[WeakKeyDictionary[Any, dict[str, Place]]] = WeakKeyDictionary()
 
@@ -42,6 +43,25 @@ def warn_undeclared(cls: Any, name: Any, verb: str = "stored") -> None:
     if name not in reported and len(reported) < UNDECLARED_MAX:
         reported.add(name)
         logger.warning("%s does not declare %.100r, so that is not %s", cls.__name__, name, verb)
+
+
+def warn_other_class(given: type, declared: type) -> None:
+    """Report a record that becomes one of the declared class, which has fields of the same names.
+
+    A class of the same name is taken for an earlier version, whose conversion is intended.
+    """
+    if not are_namesakes(given, declared) and given not in _CONVERTED.get(declared, ()):
+        _CONVERTED.setdefault(declared, WeakSet()).add(given)
+        logger.warning(
+            "a %s comes back as the declared %s: convert it first, or declare a union of both",
+            given.__name__,
+            declared.__name__,
+        )
+
+
+def are_namesakes(one: type, other: type) -> bool:
+    """Whether two classes have one name, apart from the arguments in pydantic's `Page[int]`."""
+    return one.__name__.partition("[")[0] == other.__name__.partition("[")[0]
 
 
 def warn_underived(cls: Any, error: Exception) -> None:

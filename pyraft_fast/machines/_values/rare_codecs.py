@@ -5,20 +5,21 @@ from __future__ import annotations
 import contextlib
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final
 
 import msgspec
 from msgspec import ValidationError
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines._values import models, records
+from pyraft_fast.machines._values import models, notices, records
 from pyraft_fast.machines._values.codecs import (
     TAG,
     Choice,
     Codec,
     ItemsCodec,
     MapCodec,
+    RecordCodec,
     Scalar,
     TupleCodec,
 )
@@ -202,9 +203,34 @@ class Tagged(Choice):
 
     def flaws(self, value: Any, back: Any) -> tuple[int, ...]:
         """How badly an alternative gives a value back. If none is exact, least should be lost."""
-        is_unequal = back != value
-        changed = len(Comparison(value, back).differences) if is_unequal else 0
-        return type(back) is not type(value), is_unequal, changed
+        has_other_class, is_unequal = type(back) is not type(value), back != value
+        if not (is_unequal or self.rival_classes):
+            return has_other_class, False, False, 0, False
+
+        # `==` cannot choose between `list[Payment]` and `list[Refund]`. Named tuples of both
+        # classes are equal, and a refund with a NaN does not even equal its own copy.
+        comparison = Comparison(value, back)
+        loses_class = is_renamed = False
+        for given, made in comparison.conversions:
+            loses_class |= given in self.rival_classes
+            if made in self.rival_classes and models.is_record(given):  # as in a migration
+                is_renamed |= not notices.are_namesakes(given, made)
+        changed = len(comparison.differences) if is_unequal else 0
+        return has_other_class, loses_class, is_unequal, changed, is_renamed
+
+    @cached_property
+    def rival_classes(self) -> set[type]:
+        """The records and enums in the alternatives, if there are several to mix up.
+
+        They are found on first use, since a record that contains this union gets its fields later.
+        """
+        classes: set[type] = set()
+        for part in self.walk(set()):
+            if isinstance(part, RecordCodec) and not issubclass(part.cls, dict):
+                classes.add(part.cls)
+            elif isinstance(part, Scalar):
+                classes.update(info.cls for info in part.infos if isinstance(info, kinds.EnumType))
+        return classes if len(classes) > 1 else set()
 
     def _best_name(self, value: Any, strictly: Purpose) -> str:
         """The alternative that gives a value back: with its class if possible, or else equal."""

@@ -14,12 +14,13 @@ from pyraft_fast.machines._values.foreign_records import names_by_alias
 from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.model_codecs import PydanticCodec
 from pyraft_fast.machines._values.models import missing
-from pyraft_fast.machines._values.rare_codecs import Backlink
+from pyraft_fast.machines._values.rare_codecs import Backlink, Tagged
 from pyraft_fast.machines._values.revised import Revised
 
 BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
 FIXED_TEXTS = (str, int, PurePath, IPv4Address, IPv4Network)
 SPELLED = {kinds.DateTimeType, kinds.DecimalType, kinds.FloatType}
+USUAL_ORDERS = (vars(object)["__lt__"], tuple.__lt__)  # none at all, or item by item
 
 
 class Traits:
@@ -55,6 +56,8 @@ class Traits:
         )
         # Changes inside such a value show only when it is encoded.
         self.is_opaque = any(part.is_mutable for part in custom)
+        # The same goes for a class that has a hash, unless `immutable` lists it.
+        self.has_changing_hashables = any(part.is_only_hashable for part in foreign)
         # Immutable classes besides the scalars: markers of absent fields, and those like `Path`.
         self.leaves = (
             UnsetType,
@@ -74,7 +77,15 @@ class Traits:
         self.has_changing_text = any(map(_has_changing_text, foreign))
         self.is_recursive = kinds.AnyType in self.kinds or any(r.is_recursive for r in records)
         self.is_recursive |= any(isinstance(part, Backlink) for part in parts)
-        self.has_sets = any(isinstance(p, ItemsCodec) and p.cls in (set, frozenset) for p in parts)
+        self.has_sets = any(map(_is_set, parts))
+        self.has_unsortable_sets = any(map(_is_unsortable_set, parts))
+        self.has_mixed_scalars = any(map(_is_mixed, scalars))
+        # Release 0.9 treats such a type differently; see `_legacy.machines.level9_codecs`.
+        self.differs_at_level_9 = (
+            self.has_changing_hashables
+            or self.has_unsortable_sets
+            or any(isinstance(part, Tagged) and part.rival_classes for part in parts)
+        )
         self.hides_bools = any(scalar.hides_bools for scalar in scalars)
         self.hides_bools |= self.has_open_models or any(map(_may_hide_bools, custom))
         self.packs_answers = bool(records) and not self.hides_bools  # see `ValueType.pack_reply`
@@ -99,6 +110,33 @@ def holds_secret(codec: Codec) -> bool:
     """Whether a type is one like pydantic's `SecretStr`, or has one outside of its records."""
     records = {part for part in codec.walk(set()) if isinstance(part, RecordCodec)}
     return any(map(_is_secret, codec.walk({*records})))
+
+
+def _is_set(codec: Codec) -> bool:
+    return isinstance(codec, ItemsCodec) and codec.cls in (set, frozenset)
+
+
+def _is_unsortable_set(codec: Codec) -> bool:
+    """Whether `sorted` may leave a set's elements in the order of their hashes, without an error.
+
+    For sets, `<` means "is a subset", so neither {"a"} nor {"b"} comes first. A record's own `<`
+    may have ties too.
+    """
+    if not _is_set(codec):
+        return False
+    return any(
+        _is_set(part) or (isinstance(part, RecordCodec) and part.cls.__lt__ not in USUAL_ORDERS)
+        for child in codec.children()
+        for part in child.walk(set())
+    )
+
+
+def _is_mixed(scalar: Scalar) -> bool:
+    """Whether it has values of several classes besides None, like `Decimal | float`."""
+    classes: set[type] = set()
+    for info in scalar.infos:
+        classes.update(map(type, info.values if isinstance(info, kinds.LiteralType) else [info]))
+    return len(classes - {kinds.NoneType, type(None)}) > 1
 
 
 def _is_secret(codec: Codec) -> bool:

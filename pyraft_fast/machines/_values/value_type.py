@@ -92,20 +92,22 @@ class ValueType:
             raise ConfigError(f"{where}: {error}") from None
         except RecursionError:
             raise ConfigError(f"{where}: its type is nested too deeply, or without end") from None
-        # If release 0.8 has other codecs, `_legacy` builds them from this, and keeps them here.
-        self.declaration = kind, where, declared, annotated, is_argument, scope
-        self.former: ValueType | None = None if builder.is_revised else self
         self.codec, self.kind, self.title = self.root.bare, kind, title_of(kind)
         self.declared = self
         if declared not in (None, kind):
             self.declared = ValueType(declared, where, scope=scope, new_builder=new_builder)
         traits = self.traits = Traits(self.codec, builder.has_validators)
         _check_missing(where, traits)
+        # If release 0.8 has other codecs, `_legacy` builds them from this, and keeps them here.
+        self.declaration = kind, where, declared, annotated, is_argument, scope
+        is_revised = builder.is_revised or traits.differs_at_level_9
+        self.former: ValueType | None = None if is_revised else self
         self.classes = traits.classes
         self.has_records = traits.has_records
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
         self.is_simple: bool = self.declared.kind in SIMPLE
-        self.is_fixed: bool = self.is_frozen and not traits.may_be_forced  # no write can change it
+        may_change = traits.may_be_forced or traits.has_changing_hashables
+        self.is_fixed: bool = self.is_frozen and not may_change  # no write can change it
         self._has_zones = traits.has_zones
         self._has_two_forms = traits.has_two_forms
         self.escapes_null = mistakes_none(self.codec)
@@ -322,6 +324,8 @@ class ValueType:
             return self._text(self.codec.lower(key, KEY))
         if self.has_enums and not self.root.fits(key):
             key = self._with_own_members(key)
+        if self.traits.has_unsortable_sets:  # our codecs sort the data, which have a total order
+            return self._text(self.plain(key, False))
         try:
             order: Any = "deterministic" if self.traits.has_sets else None
             data = msgspec.to_builtins(

@@ -104,14 +104,19 @@ class RecordCodec(Codec):
         if not purpose.is_answer and self.cls in type(value).__mro__:
             name, base = type(value).__name__, self.cls.__name__
             raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
-        is_named = isinstance(value, dict) or models.is_record(type(value))
+        given = type(value)
+        is_record = not isinstance(value, dict) and models.is_record(given)
+        is_named = is_record or isinstance(value, dict)
         if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
             value = self._lower_by_name(value, purpose)
         elif self.is_array and isinstance(value, tuple) and type(value) is not self.cls:
             value = self._lower_by_position(value, purpose)
         elif is_named and self.takes_stored_names(purpose):
             value = self._lower_to_stored_names(value, purpose)
-        return Codec.lower_other(self, value, purpose)
+        data = Codec.lower_other(self, value, purpose)
+        if is_record and purpose.warns and self._class is not dict:
+            notices.warn_other_class(given, self.cls)
+        return data
 
     def takes_stored_names(self, purpose: Purpose) -> bool:
         """Whether data for another Python process may have other names than the classes."""

@@ -1,0 +1,58 @@
+"""The codecs of release 0.9, for the few types that it treats differently.
+
+A write that a handler calls runs on every node, and again in each replay. So below level 10 it has
+to repeat three mistakes:
+
+- A union chooses its alternative by `==`, even if records then lose their class.
+- A class that only pydantic can store counts as immutable if it has a hash.
+- In a key, a set of sets is written in the order of its hashes.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from weakref import WeakKeyDictionary
+
+from pyraft_fast.machines._values.differences import Comparison
+from pyraft_fast.machines._values.rare_codecs import Tagged
+from pyraft_fast.machines._values.traits import Traits
+from pyraft_fast.machines._values.tree import TreeBuilder
+from pyraft_fast.machines._values.value_type import ValueType
+
+# By the traits of the current type, since a compiled `ValueType` has no weak references.
+_TYPES: Final[WeakKeyDictionary[Traits, ValueType]] = WeakKeyDictionary()
+
+
+class Level9Tagged(Tagged):
+    """Overlooks the classes of the records inside a value."""
+
+    def flaws(self, value: Any, back: Any) -> tuple[int, ...]:
+        is_unequal = back != value
+        changed = len(Comparison(value, back).differences) if is_unequal else 0
+        return type(back) is not type(value), is_unequal, changed
+
+
+class Level9Builder(TreeBuilder):
+    """Builds a graph with such unions."""
+
+    tagged_codec = Level9Tagged
+
+
+def level9_type(form: ValueType) -> ValueType:
+    """A type as release 0.9 has it."""
+    if not form.traits.differs_at_level_9:
+        return form
+    if form.traits not in _TYPES:
+        _TYPES[form.traits] = rebuilt(form, Level9Builder)
+    return _TYPES[form.traits]
+
+
+def rebuilt(form: ValueType, builder: type[TreeBuilder]) -> ValueType:
+    """A type with an earlier release's codecs, which relies on hashes. Raises ConfigError."""
+    old = ValueType(*form.declaration, new_builder=builder)
+    traits = old.traits
+    traits.has_changing_hashables = traits.has_unsortable_sets = traits.differs_at_level_9 = False
+    traits.dropped = form.traits.dropped
+    old.is_fixed = old.is_frozen and not traits.may_be_forced
+    old.readback = form.readback
+    return old
