@@ -120,7 +120,7 @@ def read_copy(
         known = ", ".join(sorted(store.databases.enter(MACHINES).data)) or "none"
         raise ConfigError(f"the data have no machine {machine.machine_name!r}; they have {known}")
     for lineage in versions.in_order():
-        for words in versions.entries_at_once(lineage):
+        for words in versions.local_entries(lineage):
             if not is_converting(store):  # the level rises only after that
                 store.agree(store.agreement._replace(level=level))
             versions.apply(None, words)

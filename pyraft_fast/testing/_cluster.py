@@ -108,12 +108,11 @@ class Cluster:
         return replica
 
     def _migrate(self) -> None:
-        """Record the schemas, and run the migrations that are due. A real leader might fork."""
+        """Record the schemas, and run the migrations that are due."""
         versions = self.leader.node.machines.versions
-        for lineage in versions.in_order():
-            for words in versions.entries_at_once(lineage):
-                self.leader.shard.proposer.write_ahead(words, SYSTEM_TARGET)
-                self._settle()
+        for words in versions.local_entries():
+            self.leader.shard.proposer.write_ahead(words, SYSTEM_TARGET)
+            self._settle()
 
     # Commands
 

@@ -154,6 +154,10 @@ class Executor:
         """Run a call or a migration's step, and store nothing. `failure` makes an error reply."""
         raise NotImplementedError
 
+    def capture(self, write: Callable[[], object]) -> list[StoreChange]:
+        """Run a write as `run` would, but between batches. Nobody else gets to see its changes."""
+        raise NotImplementedError
+
     def watch_unknown(self) -> None:
         """Until `end`, the caller drops the result of any call that meets unknown fields."""
 

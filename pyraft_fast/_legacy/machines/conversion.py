@@ -19,7 +19,7 @@ from pyraft_fast._native._elements import HashOrder
 from pyraft_fast.machines._classes.shape import FieldMigration
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import END, READ_NAMES
-from pyraft_fast.machines._versions.conversion import converted
+from pyraft_fast.machines._versions.converters import converted
 
 PAGE_NAMES: Final = 128
 

@@ -7,13 +7,14 @@ from typing import Any, Final
 
 from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._legacy import rules
-from pyraft_fast._legacy.machines.conversion import CursorConversion
+from pyraft_fast._legacy.machines.migration import replay_switch
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.transaction import MachineTransaction, TooManyItems
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.lineage import Job, Lineage
-from pyraft_fast.machines._versions.migration import Migration, swap
+from pyraft_fast.machines._versions.migration import swap
+from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
 
@@ -68,23 +69,19 @@ class EarlierSteps(MigrationSteps):
         """Put the new version in charge. With `is_all`, convert its tables right away."""
         entry, lineage = decode(data), self._lineages[self._machine]
         release = lineage.releases[entry.version]
-        migration = Migration(lineage, release, decode(before))
-        if migration.source >= entry.version:
+        plan = Plan(lineage, release, decode(before))
+        if plan.source >= entry.version:
             return self._entry
-        migration.conversions = {
-            name: CursorConversion(release.tables[name], release.shape.steps[name])
-            for name in migration.converting
-        }
         try:
-            migration.run(items_max)
+            replay_switch(plan, items_max)
         except (CommandError, TooManyItems):  # the data changed; the next rehearsal will say how
             return self._entry
-        for title in migration.dropped:
+        for title in plan.dropped:
             swap(self._databases, title, title + SPARE)
         self._commands = commands
-        converting = dict.fromkeys(migration.converting, 0)
-        self._entry = entry.but(converting=converting, spare=migration.dropped)
-        for name in migration.converting if is_all else ():
+        converting = dict.fromkeys(sorted(plan.steps.keys() & release.tables.keys()), 0)
+        self._entry = entry.but(converting=converting, spare=plan.dropped)
+        for name in converting if is_all else ():
             self._entry = self.convert(name, END)
         return self._entry
 

@@ -16,7 +16,6 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.machines._versions import advice
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.registry import Registry
 from pyraft_fast.machines._versions.release import is_timers
 from pyraft_fast.machines._versions.schema import OPTIONAL, record_fields, renamings
@@ -66,8 +65,8 @@ def forecast(
         )
         is_filling = False
         try:
-            for words in machines.entries_at_once(lineage):
-                if words[3] == "switched":
+            for words in machines.local_entries(lineage):
+                if words[3] in ("switched", "replace"):
                     store.agree(store.agreement._replace(level=level))
                     changes += _migration(lineage)
                     notes += advice.unconverted(lineage.next or lineage.newest)
@@ -238,7 +237,8 @@ def _migration(lineage: Lineage) -> Iterator[str]:
     for name in new.shape.drops:
         yield f"  deletes {name} with all its data"
     if new.runs_migrate(lineage.version):
-        fits = Migration(lineage, new).rehearse()
-        yield "  runs `migrate`" + ("" if fits else ", and is read-only meanwhile")
+        yield "  runs `migrate`" + (
+            ", and is read-only meanwhile" if lineage.entry.is_frozen else ""
+        )
     for name in sorted(old.methods.keys() - new.methods.keys()) if old else ():
         yield f"  removes the command {name}"

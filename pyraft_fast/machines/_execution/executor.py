@@ -50,6 +50,7 @@ from pyraft_fast.protocol.replies import as_data
 
 # A packed answer has only values that RESP can carry, so only its size could stand in the way.
 SENDABLE_BYTES: Final = 1 << 20
+CAPTURED_CALLS_FIRST: Final = 1 << 62  # a number that the calls on the stage never reach
 
 # Finds the version of a write that is in charge; see `VersionSwitch.find`.
 FindRun: TypeAlias = Callable[[Words], CommandRun]
@@ -145,6 +146,26 @@ class MachineExecutor(Executor):
             else:
                 deltas.append(_short_delta(transaction.overlay_of(change.title), change))
         return answer_result(answer, changes, deltas)
+
+    def capture(self, write: Callable[[], object]) -> CallChanges:
+        transaction = self._transaction
+        store = transaction.store
+        # In a child process, our count is a copy, and the parent's next call gets the same number.
+        self._calls += 1
+        self._seeded = self._calls
+        self._rng.start_at(store.databases.seed, store.now_ms, CAPTURED_CALLS_FIRST + self._calls)
+
+        changes: CallChanges = []
+        transaction.thread = get_ident()
+        transaction.overlays = {}
+        transaction.captured = changes
+        transaction.tracker.begin_machine_write(copied)
+        try:
+            write()
+        finally:
+            transaction.overlays = transaction.captured = None
+            transaction.tracker.end_machine_write()
+        return changes
 
     def watch_unknown(self) -> None:
         self._watches_unknown = True

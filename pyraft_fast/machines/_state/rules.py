@@ -40,6 +40,8 @@ class MachineRules:
         self.has_own_codecs = level >= rules.OWN_CODECS
         self.flushes_tables = level >= rules.FLUSHED_TABLES
         self.records_kinds = level >= rules.RECORDED_KINDS
+        self.records_drops = level >= rules.RECORDED_DROPS
+        self.extends_frozen_leases = level >= rules.FROZEN_LEASES
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

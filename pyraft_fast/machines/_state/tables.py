@@ -21,6 +21,7 @@ from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.transaction import (
     GONE,
     MachineTransaction,
+    Misread,
     StoreView,
     TooManyItems,
 )
@@ -427,9 +428,18 @@ class StoredDict(StoreView):
 
     def keys_of(self, names: Iterator[str]) -> Iterator[Any]:
         """The keys that are stored under these names."""
+        if self.misread:
+            names = map(self._refuse_misread_key, names)
         if self.has_texts:
             return names
         return map(self.read_key, names)
+
+    def _refuse_misread_key(self, name: str) -> str:
+        if name not in self.set_names and name not in self.changes:
+            for reason in self.misread[self.title]:
+                if reason.startswith(f"{self.title.partition('.')[2]}.keys()"):
+                    raise Misread(reason)
+        return name
 
     def read_key(self, name: str) -> Any:
         """Like `key_of`, inside a command. Raises TryAgain for a key of another release."""

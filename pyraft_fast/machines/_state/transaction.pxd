@@ -64,6 +64,8 @@ cdef class StoreView:
     cdef public bint is_simple
     cdef public object simple_kind
     cdef public set retyped
+    cdef public dict misread
+    cdef public bint may_drop
     cdef public bint is_used
     cdef public dict held
     cdef public set set_names

@@ -49,6 +49,10 @@ class TooManyItems(BaseException):
     """A migration walks a table that is too large for one log entry. Programs must not catch it."""
 
 
+class Misread(BaseException):
+    """A migration reads a field whose stored type differs. Programs must not catch it."""
+
+
 def _refuse_nested(outer: str, inner: str) -> None:
     raise CommandError(f"{outer} calls {inner} through its node: use self or self.other(...)")
 
@@ -278,6 +282,9 @@ class StoreView:
         self.simple_kind: Any = None  # their class, if so
         # The items, or the title, that may not be written yet, since other nodes have other types.
         self.retyped: set[str] = set()
+        # The items, or the title, that `migrate` may replace but not read, each with the reasons.
+        self.misread: dict[str, list[str]] = {}
+        self.may_drop = True  # all nodes have the class's `drops`; see `Lineage.follow_catalog`
         self.is_used = False  # by the command that runs
         self.held: dict[str, Any] = {}  # values that it may change in place
         self.set_names: set[str] = set()  # those of them that it has set
@@ -402,6 +409,9 @@ class StoreView:
 
     def _decode(self, name: str, stored: Any) -> Any:
         """A private copy of a stored value. It is held if the command can change it in place."""
+        if self.misread and name not in self.changes:
+            for reason in self.misread.get(name) or self.misread.get(self.title) or []:
+                raise Misread(reason)
         form = self.codec_of(name)
         notes = self.transaction.fetching
         notes.lacks_generated = notes.has_unknown = False
@@ -456,8 +466,6 @@ class StoreView:
         transaction = self.transaction
         if not transaction.rules.awaits_default(self, name):
             return
-        if transaction.walk_max:  # the leader fills in the defaults before it migrates a copy
-            raise TooManyItems
         why = f"{item} is still waiting for the default of a new field"
         error = TryAgain(f"'{transaction.command}' was not executed: {why}")
         if transaction.rules.stores_defaults_for_reads and transaction.default_writer is not None:
@@ -551,16 +559,20 @@ class StoreView:
             is_new = name in self.removed
             is_legacy = not self.transaction.rules.has_exact_values
             stored = self.transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
+            stored = self._without_dropped(form, stored)
         elif form.has_open_models:  # to them, a dropped field is an extra and not an unknown one
-            stored = without_dropped(form, stored)
+            stored = self._without_dropped(form, stored)
         if type(stored) is bytes and len(stored) >= LARGE_BYTES_MIN:
             old = self.found(name)
             if type(old) is bytes and len(old) < len(stored):
                 self.warn_growing(name, value)
         if form.has_fallbacks and before is not None and form.is_misread(before):
-            before = without_dropped(form, before)
+            before = self._without_dropped(form, before)
             return form.with_misread(stored, before, rewritten(form, before))
         return stored
+
+    def _without_dropped(self, form: ValueType, stored: bytes) -> bytes:
+        return without_dropped(form, stored) if self.may_drop else stored
 
     def warn_growing(self, name: str, value: Any) -> None:
         """A write has made a large value larger."""

@@ -129,8 +129,8 @@ class UnknownFields:
         self._place, self._value = place, value
         self._replaced = None if is_new else self.items.get(place)
         strictly = self._storing_legacy if is_legacy else self._storing
-        stored = form.encoded(value, before, strictly, self._encoding)
-        return without_dropped(form, stored)
+        stored: bytes = form.encoded(value, before, strictly, self._encoding)
+        return stored
 
     def restore(self, place: Place | None, form: ValueType, data: Any, value: Any) -> Any:
         """Add the unknown fields to the decoded data of an argument, and return those."""

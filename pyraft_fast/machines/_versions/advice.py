@@ -32,6 +32,11 @@ def warnings(lineage: Lineage) -> Iterator[str]:
             f"{name} inherits `migrate` through a mixin, so it runs again for version "
             f"{newest.version}; if it must not, override it"
         )
+    if lineage.next and lineage.version not in lineage.releases:
+        yield (
+            f"{name} has version {lineage.version}, whose class this program lacks. Make sure that "
+            f"version {lineage.next.version} still has all of its converters and its `migrate`"
+        )
     yield from stopped_timers(lineage)
     yield from misread_calls(lineage)
     if lineage.next:

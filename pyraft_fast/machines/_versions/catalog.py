@@ -36,6 +36,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     is_computed: bool = False  # the tables that are being converted have their values in a store
     former: list[int] = []  # checksums of the other schemas that this version has had
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
+    drops: list[str] = []  # the paths in the `drops` of the recorded class
     dropped: list[str] = []  # the paths in `drops` whose data have been deleted
     withdrawn: dict[str, Labels] = {}  # rolled-back enum members, by field or by "command()"
     calls: dict[str, Labels] = {}  # what the arguments of its timers stand for, by command

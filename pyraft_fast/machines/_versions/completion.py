@@ -55,12 +55,7 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
     is_hashed = view.transaction.current_rules().hashes_fills
     for count, name in enumerate(names, 1):
         stored = view.data.get(name)
-        try:
-            completed = _completed_item(view, name, stored, is_urgent) if stored else stored
-        except (MemoryError, Interrupted):
-            raise
-        except BaseException:  # SystemExit too; commands that fetch this item report the error
-            completed = stored
+        completed = completed_item(view, name, stored, is_urgent)
         if completed != stored:
             items += [name, hashed(stored) if is_hashed else stored, completed]
             size += len(name) + len(stored) + len(completed)
@@ -70,7 +65,17 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
             size = 0
 
 
-def _completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
+def completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
+    """A stored value with its defaults. It stays as it is if the class cannot read it."""
+    try:
+        return _complete(view, name, stored, is_urgent) if stored else stored
+    except (MemoryError, Interrupted):
+        raise
+    except BaseException:  # SystemExit too; commands that fetch this item report the error
+        return stored
+
+
+def _complete(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
     form = view.transaction.current_rules().writer_of(view.form_of(name))
     notes = noting()
     completed = view.with_first(name, stored)

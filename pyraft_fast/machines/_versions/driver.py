@@ -1,21 +1,15 @@
 """The leader's steps that bring one machine to the version that all nodes have.
 
-1. It rehearses the migration, on a forked copy unless the state is small.
-2. It writes a snapshot to go back to.
-3. It converts the items ahead, a few per log entry, while the old version serves.
-4. One entry switches the version. Further entries move the converted items into place.
+`_migrate` is the sequence that this package's docstring describes. Before and after it, the driver
+records the class in charge and completes the values for it. `_due` chooses the next job from the
+catalog alone, so a new leader carries on where the last one has stopped, or starts over.
 
-The machines of one release may call each other, so they switch together: each waits for the others
-after steps 1 and 3. One whose `migrate` needs another's new version follows it, after a rehearsal
-of the whole release.
+The machines of one release may call each other, so they switch together: each waits until all have
+rehearsed, and again until all have their values ready. One whose `migrate` needs another's new
+version follows it, after a rehearsal of the whole release.
 
-A `migrate` that walks a large table cannot be cut into steps. The machine is then frozen, a forked
-copy runs `migrate`, and the result goes through the log in chunks.
-
-Before and after a migration it records the class in charge, and completes the values for it.
-
-Progress is in the catalog, so a new leader carries on. The jobs here are generators that yield the
-seconds they want to wait.
+Jobs run in the serving thread, between commands. So they are generators, which yield the seconds
+that they want to wait. TryAgain ends a job that another step has overtaken.
 """
 
 from __future__ import annotations
@@ -23,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import ExitStack, closing
 from functools import partial
 from typing import Any, Final
@@ -32,15 +26,18 @@ from urllib.parse import quote
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
 from pyraft_fast._development import is_program_outdated, remember
+from pyraft_fast._limits import KIB
 from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.conversion import Converter
-from pyraft_fast.machines._versions.forked import ForkedJob
+from pyraft_fast.machines._versions.export import export
+from pyraft_fast.machines._versions.forked import ForkedJob, JobResults
+from pyraft_fast.machines._versions.frozen_leases import FrozenLeases
 from pyraft_fast.machines._versions.lineage import Job, Lineage
-from pyraft_fast.machines._versions.migration import CHUNK_BYTES, Migration, size_of
+from pyraft_fast.machines._versions.migration import Migration, size_of
 from pyraft_fast.machines._versions.problems import Problem, failure_text
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import step_words
@@ -51,12 +48,16 @@ STEP_SECONDS: Final = 0.005
 LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
 ITEMS_MAX: Final = 4000  # converted items that one entry moves into place
+CHUNK_BYTES: Final = 128 * KIB  # of the new values in one entry
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
 REHEARSED, CONVERTED, PREPARED = 1, 2, 3  # how far a migration has come
 
 
 class MigrationDriver:
-    """Drives one machine. `drivers` gives those of all machines of the program."""
+    """Drives one machine. `drivers` gives those of all machines of the program.
+
+    `migrate_all` migrates all of them in this process, which only a forked copy may do.
+    """
 
     def __init__(
         self,
@@ -64,7 +65,9 @@ class MigrationDriver:
         cluster: MigrationHost,
         executor: Executor,
         drivers: Callable[[], Iterable[MigrationDriver]],
+        migrate_all: Callable[[], object],
     ) -> None:
+        self._migrate_all = migrate_all
         self._lineage = lineage
         self._executor = executor
         self._cluster = cluster
@@ -83,7 +86,7 @@ class MigrationDriver:
     def start(self) -> None:
         """Do whatever is due, unless a job is running."""
         if self._job is None and self._cluster.loop.time() >= self._retry_at:
-            self._job = self._run()
+            self._job = self.run()
             self._resume()
 
     def stop(self) -> None:
@@ -114,7 +117,8 @@ class MigrationDriver:
         offers = [note.get(self._lineage.name, {}).get(release.version) for note in notes.values()]
         return all(offer is not None and offer.code == release.code for offer in offers)
 
-    def _run(self) -> Job:
+    def run(self) -> Job:
+        """Do one job after the other, until none is due or one has failed."""
         lineage = self._lineage
         loop = self._cluster.loop
         while (job := self._due()) is not None:
@@ -126,10 +130,7 @@ class MigrationDriver:
                 yield from job
             except (CommandError, StorageError, OSError) as error:
                 self._retry_at = loop.time() + RETRY_SECONDS + 10 * (loop.time() - began)
-                problem = failure_text(error)
-                if problem != lineage.entry.problem or lineage.entry.is_frozen:
-                    self._cluster.host.log_error(f"{lineage.name}: {problem}")
-                    yield from self._note(problem=problem, is_frozen=False)
+                yield from self._report(error)
                 return
             finally:
                 self._step = 0
@@ -139,6 +140,13 @@ class MigrationDriver:
                 f"{lineage.name} has version {release.version} already, so its edited migration "
                 f"does not run; to convert the data again, write version {release.version + 1}"
             )
+
+    def _report(self, error: Exception) -> Job:
+        """Record why a job has failed, and let the machine take writes again."""
+        entry, problem = self._lineage.entry, failure_text(error)
+        if problem != entry.problem or entry.is_frozen:
+            self._cluster.host.log_error(f"{self._lineage.name}: {problem}")
+            yield from self._note(problem=problem, is_frozen=False)
 
     def _remember_code(self, release: Release) -> bool:
         """Returns whether the migration has been edited under `dev` since the previous call."""
@@ -150,6 +158,8 @@ class MigrationDriver:
         entry = lineage.entry
         following = lineage.next
         release = lineage.releases.get(lineage.active)
+
+        # First finish or clear away what a migration has left.
         if entry.is_frozen:  # by a job that was interrupted
             return self._note(is_frozen=False)
         if entry.spare:
@@ -158,6 +168,8 @@ class MigrationDriver:
             return self._submit(MIGRATE, "move", min(entry.converting), ITEMS_MAX)
         if release is not None and lineage.awaited():
             return None
+
+        # The catalog changes only for a class that fits the data, and that all nodes have.
         if release is not None and not lineage.is_recorded(release) and self.is_shared(release):
             lineage.examine()  # an earlier class may have filled a field that was empty
         own = None if lineage.conflict else release
@@ -165,10 +177,8 @@ class MigrationDriver:
             release = None
         else:
             self._unblocked.clear()
-        if entry.converting or not lineage.transaction.current_rules().computes_writes:
-            return lineage.old_logs.finish_conversion(
-                lineage, release, self.is_shared, self._submit
-            )
+        if entry.converting or self._awaits_level():
+            return self._finish_old_conversion(release)
         if release is None:
             if entry.complete and self._has_older_class():
                 return self._note(complete=[])  # it may store values without the newer fields
@@ -179,11 +189,19 @@ class MigrationDriver:
             return self._note(**lineage.record(release))
         elif fields := lineage.incomplete(release):
             return self._complete(release, fields[0])
+
         if following is not None and self.is_shared(following):
             if (obstacle := self._obstacle()) and not entry.has(Problem.FAILED):
                 return None if entry.problem == obstacle else self._note(problem=obstacle)
-            return self._migrate(Migration(lineage, following))
+            return self._migrate(following)
         return self._note(problem="") if entry.problem else None
+
+    def _awaits_level(self) -> bool:
+        return not self._lineage.transaction.current_rules().computes_writes
+
+    def _finish_old_conversion(self, release: Release | None) -> Job | None:
+        lineage = self._lineage
+        return lineage.old_logs.finish_conversion(lineage, release, self.is_shared, self._submit)
 
     def _others(self, are_later: bool = False) -> Iterator[MigrationDriver]:
         """The drivers of the machines that switch together with this one, or only after it."""
@@ -299,9 +317,11 @@ class MigrationDriver:
             size = 0
             self.progress = f"converting {name} ahead: {converter.left:,} items left"
             items: list[Any] = []
-            until = time.thread_time() + STEP_SECONDS
+            until = self._cpu_seconds() + STEP_SECONDS
             while (
-                converter.left and size < CHUNK_BYTES and not (items and time.thread_time() > until)
+                converter.left
+                and size < CHUNK_BYTES
+                and not (items and self._cpu_seconds() > until)
             ):
                 key, stored = converter.take()
                 budget -= 1
@@ -312,55 +332,95 @@ class MigrationDriver:
             if not self.is_shared(migration.release):
                 raise TryAgain
 
-    def _migrate(self, migration: Migration) -> Job:
+    def _cpu_seconds(self) -> float:
+        return time.thread_time()
+
+    def _migrate(self, release: Release) -> Job:
         lineage = self._lineage
-        release = migration.release
+        migration = Migration(lineage, release, self._executor)
         is_small = migration.is_small
-        self.progress = f"rehearsing version {release.version}"
-        # The problem is in the catalog, so it outlasts restarts.
-        is_safe = is_small and not lineage.entry.has(Problem.ENDED_EARLY)
-        rehearse = Migration(lineage, release).rehearse
-        fits = self._guarded(release, rehearse) if is_safe else NotImplemented
-        if fits is NotImplemented:
-            with closing(self._fork(lambda: [migration.rehearse()])) as child:
-                yield from self._join(child, release)
-                (fits,) = child.results()
+        fits_in_switch = yield from self._rehearse(release, is_small)
         yield from self._await_others(REHEARSED)
         if any(self._others(are_later=True)):  # they could not rehearse, and must not fail later
-            with closing(self._fork(self._rehearse_all)) as child:
-                yield from self._join(child, release)
-                [*child.results()]
+            yield from self._in_child(release, self._migrate_all)
+
+        backup = yield from self._back_up(release, is_small)
+        others = (other._lineage for other in self._drivers() if other is not self)
+        needs = {other.name: other.newest.version for other in others if other.newest.version > 1}
+        entry = CatalogEntry(**lineage.record(release), needs=needs, backup=backup)
+
+        if fits_in_switch:
+            yield from self._switch_while_serving(migration, entry, is_small)
+        else:
+            yield from self._switch_while_frozen(migration, entry)
+        self._cluster.host.log_info(
+            f"{lineage.name} has version {release.version} now; "
+            f"the snapshot from before is {backup}"
+        )
+
+    def _rehearse(self, release: Release, is_small: bool) -> Generator[float, None, bool]:
+        """Returns whether the changes of `migrate` fit into the switch's entry."""
+        self.progress = f"rehearsing version {release.version}"
+        # It gets a `Migration` of its own, because one remembers the values that it has converted.
+        rehearse = Migration(self._lineage, release, self._executor).rehearse
+        fits = NotImplemented
+        # If it has crashed a process before, the catalog says so, even after a restart.
+        if is_small and not self._lineage.entry.has(Problem.ENDED_EARLY):
+            fits = self._guarded(release, rehearse)
+        if fits is NotImplemented:
+            fits = yield from self._in_child(release, rehearse)
+        return bool(fits)
+
+    def _back_up(self, release: Release, is_small: bool) -> Generator[float, None, str]:
+        """Write a snapshot to go back to, and return where it is."""
         nid = self._cluster.host.nid
-        name = f"before-{lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
+        name = f"before-{self._lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self._cluster.folder, name))
         # A node alone switches before it serves anybody, while the snapshot is still being written.
         yield from self._save(path, waits=not is_small or len(self._cluster.machine_offers()) > 1)
-        others = (other._lineage for other in self._drivers() if other is not self)
-        needs = {other.name: other.newest.version for other in others if other.newest.version > 1}
-        entry = CatalogEntry(**lineage.record(release), needs=needs, backup=f"{path} on node {nid}")
-        if fits:
-            with ExitStack() as stack:
-                for converter in () if is_small else migration.conversions.values():
-                    converter.follow()
-                    stack.callback(converter.close)
-                convert = partial(self._convert_ahead, migration) if not is_small else tuple
-                yield from convert()
-                yield from self._await_others(CONVERTED, convert)
-                if any(self._others()):  # writes since the rehearsal may make this switch fail
-                    self._guarded(release, partial(migration.try_switch, is_small))
-                yield from self._await_others(PREPARED, convert)
-                lineage.migration = migration
-                stack.callback(setattr, lineage, "migration", None)
-                yield from self._switch(
-                    release, COMPUTED_STEP, *migration.switch_step(entry, is_small)
-                )
-        else:
-            yield from self._rebuild(migration)
-            yield from self._await_others(PREPARED)
-            yield from self._switch(release, MIGRATE, "replace", entry.encode(), {})
-        self._cluster.host.log_info(
-            f"{lineage.name} has version {release.version} now; the snapshot from before is {path}"
+        return f"{path} on node {nid}"
+
+    def _switch_while_serving(
+        self, migration: Migration, entry: CatalogEntry, is_small: bool
+    ) -> Job:
+        """Send the converted items ahead. The stage then runs `migrate` between two writes."""
+        lineage, release = self._lineage, migration.release
+        with ExitStack() as stack:
+            for converter in () if is_small else migration.conversions.values():
+                converter.follow()
+                stack.callback(converter.close)
+            convert = partial(self._convert_ahead, migration) if not is_small else tuple
+            yield from convert()
+            yield from self._await_others(CONVERTED, convert)
+
+            if any(self._others()):  # writes since the rehearsal may make this switch fail
+                self._guarded(release, partial(migration.try_switch, is_small))
+            yield from self._await_others(PREPARED, convert)
+
+            lineage.migration = migration
+            stack.callback(setattr, lineage, "migration", None)
+            yield from self._switch(release, COMPUTED_STEP, *migration.switch_step(entry, is_small))
+
+    def _switch_while_frozen(self, migration: Migration, entry: CatalogEntry) -> Job:
+        """Stop the writes, run `migrate` in a child, and send all that it has changed ahead."""
+        self._cluster.host.log_warn(
+            f"{self._lineage.name} is read-only until its `migrate` has walked all items; a "
+            "migration with @converts would keep it writable"
         )
+        leases = FrozenLeases(migration.plan, self._cluster.loop.time, self._submit)
+        yield from self._note(is_frozen=True, problem="")
+        yield from leases.extend_if_due()
+
+        leases.note_fork()
+        with closing(self._fork(partial(export, migration, CHUNK_BYTES))) as child:
+            yield from self._join(child, migration.release, leases.extend_if_due)
+            for title, items in child.results():
+                yield from leases.extend_if_due()
+                leases.catch_up(title, items)
+                yield from self._submit(MIGRATE, "load", title, items)
+
+        yield from self._await_others(PREPARED, leases.extend_if_due)
+        yield from self._switch(migration.release, MIGRATE, "replace", entry.encode(), {})
 
     def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
         """Call it under the guards of a write. NotImplemented if that has cost another node."""
@@ -370,16 +430,16 @@ class MigrationDriver:
         except MemoryError:
             raise CommandError("it ran out of memory") from None
 
-    def _rehearse_all(self) -> list[Any]:
-        """Migrate every machine, which only a forked copy may do. Raises CommandError."""
-        registry: Any = self._executor.steps  # type: ignore[attr-defined]
-        for lineage in registry.in_order():
-            if lineage.next:
-                for words in registry.entries_at_once(lineage):
-                    registry.apply(None, words)
-        return []
+    def _in_child(
+        self, release: Release, function: Callable[[], Any]
+    ) -> Generator[float, None, Any]:
+        """Call a function in a forked copy, and return its result."""
+        with closing(self._fork(lambda: [function()])) as child:
+            yield from self._join(child, release)
+            results = list(child.results())
+        return results[0]
 
-    def _fork(self, function: Callable[[], Iterable[Any]]) -> ForkedJob:
+    def _fork(self, function: Callable[[], Iterable[Any]]) -> JobResults:
         def detached() -> Iterable[Any]:
             transaction = self._lineage.transaction
             # The child has no event loop, and no readers to wake.
@@ -388,11 +448,15 @@ class MigrationDriver:
 
         return ForkedJob(detached, self._cluster.folder)
 
-    def _join(self, child: ForkedJob, release: Release) -> Job:
+    def _join(
+        self, child: JobResults, release: Release, meanwhile: Callable[[], Iterable[float]] = tuple
+    ) -> Job:
         """Wait for a child. TryAgain if the release that it works for is rolled back meanwhile."""
-        yield from _until(lambda: not child.is_running or not self.is_shared(release))
-        if child.is_running:
-            raise TryAgain
+        while child.is_running:
+            if not self.is_shared(release):
+                raise TryAgain
+            yield from meanwhile()
+            yield POLL_SECONDS
 
     def _save(self, path: str, waits: bool) -> Job:
         saved = Future(("snapshot",))
@@ -401,19 +465,6 @@ class MigrationDriver:
             yield from _until(saved.done)
         if isinstance(saved.value, RaftException):
             saved.get()
-
-    def _rebuild(self, migration: Migration) -> Job:
-        self._cluster.host.log_warn(
-            f"{self._lineage.name} is read-only until its `migrate` has walked all items; a "
-            "migration with @converts would keep it writable"
-        )
-        yield from self._note(is_frozen=True, problem="")
-        for field in migration.prefilled:
-            yield from self._fill(migration.release, field)
-        with closing(self._fork(migration.export)) as child:
-            yield from self._join(child, migration.release)
-            for title, items in child.results():
-                yield from self._submit(MIGRATE, "load", title, items)
 
     def _switch(self, release: Release, name: str, *step: Any) -> Job:
         lineage = self._lineage

@@ -202,6 +202,13 @@ def declaration_apart(path: str, described: Type) -> str:
     return _line(path, described, f'name="{_name(path)}"')
 
 
+def key_losses(field: str, old: Type, new: Type) -> list[str]:
+    """Why a table of the type `new` would misread the keys of `old`, whatever its values are."""
+    evolution = Evolution({}, {}, ())
+    evolution.compare_field(field, *({TABLE: {**table[TABLE], "[]": {}}} for table in (old, new)))
+    return evolution.losses
+
+
 def _may_widen_keys(where: str, old: Type, new: Type) -> bool:
     """Whether a table's keys keep their meaning. As `str | None`, the text "null" would be None."""
     old, new = _unwrapped(old), _unwrapped(new)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import logging
 import os
 import tempfile
@@ -9,7 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import IO, Any, Final, NoReturn
+from typing import IO, Any, Final, NoReturn, Protocol
 
 from pyraft_fast._fork import detach
 from pyraft_fast._forked_child import ForkedChild
@@ -19,6 +21,18 @@ from pyraft_fast.machines._versions.problems import ended_early
 
 SECONDS_MAX: Final = 3600
 LENGTH_BYTES: Final = 4
+WARNINGS_MAX: Final = 1000  # a `migrate` may warn about each of a million items
+
+
+class JobResults(Protocol):
+    """A `ForkedJob`, or a function that has run in this process in its place."""
+
+    @property
+    def is_running(self) -> bool: ...
+
+    def results(self) -> Iterator[Any]: ...
+
+    def close(self) -> None: ...
 
 
 class ForkedJob:
@@ -47,7 +61,12 @@ class ForkedJob:
                 raise CommandError(value)
             if kind == "end":
                 return
-            yield value
+            if kind == "log":
+                name, level, text = value
+                with contextlib.suppress(Exception):  # from the program's own handlers
+                    logging.getLogger(name).log(level, "%s", text)
+            else:
+                yield value
         raise ended_early()
 
     def close(self) -> None:
@@ -60,8 +79,16 @@ def _run(function: Callable[[], Iterable[Any]], parent: int, file: IO[bytes]) ->
         data = packb([kind, value])
         file.write(len(data).to_bytes(LENGTH_BYTES, "big") + data)
 
+    record_numbers = itertools.count()
+
+    def pass_on(logger: logging.Logger, record: logging.LogRecord) -> None:
+        if record.levelno >= logging.WARNING and next(record_numbers) < WARNINGS_MAX:
+            with contextlib.suppress(Exception):  # as in `logging`, a wrong format fails no caller
+                put("log", [record.name, record.levelno, logging.Formatter().format(record)])
+
     detach(file.fileno())
-    logging.disable()  # its files and sockets lead nowhere
+    # The files and sockets of the program's log lead nowhere now, so the parent logs for us.
+    logging.Logger.handle = pass_on  # type: ignore[method-assign, assignment]
     threading.Thread(target=_watch, args=(parent,), daemon=True).start()
     try:
         for value in function():

@@ -118,6 +118,9 @@ class Lineage:
             defaults = release.written_shape.defaults
             release.machine._fields.defaults = defaults | self._kept_defaults(release)
             self._restore_defaults(release)
+            may_drop = self._may_drop(release)
+            for view in release.machine._fields, *release.tables.values():
+                view.may_drop = may_drop
             lacking = {*release.with_generated} - self._complete(release)
             release.machine._fields.is_incomplete = bool(lacking - release.tables.keys())
             for name, table in release.tables.items():
@@ -129,6 +132,21 @@ class Lineage:
                 elif name in release.shape.steps:
                     step = release.shape.steps[name]
                     self.old_logs.resume_conversion(table, step, entry.converting[name])
+
+    def _may_drop(self, release: Release) -> bool:
+        """Whether the writes of a class delete the removed fields that it names in `drops`.
+
+        They must in the end, or one could copy a record that the leader's pass has yet to reach.
+        But a canary may be rolled back, so they begin only when the catalog has the class, which
+        shows that all nodes have it. Below level 10, it can only show that none declares the field.
+        """
+        entry = self._entry
+        if not (release.dropped and entry.schema):
+            return True
+        if self.transaction.current_rules().records_drops:
+            return release.dropped.keys() <= {*entry.drops, *entry.dropped}
+        declared = (path for pair in entry.schema.items() for path in record_fields(*pair))
+        return release.dropped.keys().isdisjoint(declared)
 
     def _kept_fields(self, release: Release) -> set[str]:
         """The fields that a class takes over from the catalog's entry without a converter."""
@@ -197,6 +215,8 @@ class Lineage:
         }
         if entry.version == release.version:
             recorded["former"] = self._former_checksums(release, new)
+        if rules.records_drops:
+            recorded["drops"] = sorted(release.dropped)
         if rules.records_kinds:
             recorded["kinds"] = release.kinds
         if rules.keeps_removed_fields:
@@ -297,12 +317,15 @@ class Lineage:
             return False
         if entry.schema != release.schema:
             return False
-        if entry.kinds != release.kinds and self.transaction.current_rules().records_kinds:
+        rules = self.transaction.current_rules()
+        if rules.records_kinds and entry.kinds != release.kinds:
+            return False
+        if rules.records_drops and entry.drops != sorted(release.dropped):
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
         has_calls = self._has_calls(release) and entry.secrets == release.description.secrets
         has_calls = has_calls and entry.texts == self._texts(release.description)
-        has_calls = has_calls or not self.transaction.current_rules().records_timer_calls
+        has_calls = has_calls or not rules.records_timer_calls
         has_drops = release.dropped.keys() >= {*entry.dropped}
         return has_defaults and has_calls and has_drops and entry.labels == release.labels
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
@@ -18,20 +17,17 @@ from pyraft_fast._commands.upgrades import (
     MigrationHost,
     NodeOffers,
 )
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions import advice, catalog
-from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.default_writer import DefaultWriter
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.lineage import Lineage, OldLogs
-from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.local import local_entries
 from pyraft_fast.machines._versions.outlines import Outlines
-from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.renames import open_questions
-from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
+from pyraft_fast.machines._versions.steps import MigrationSteps
 
 OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
 
@@ -50,7 +46,7 @@ class Registry(MachineVersions):
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}
         self._has_versions = False
-        self.is_driven = True  # a test cluster uses `entries_at_once` instead
+        self.is_driven = True  # a test cluster uses `local_entries` instead
 
     def add(self, lineage: Lineage) -> None:
         """Register a machine. The dicts are replaced, since the serving thread may walk them."""
@@ -72,6 +68,7 @@ class Registry(MachineVersions):
                 self.cluster,
                 self.executor,
                 lambda: map(self._driver, self.lineages.values()),
+                self._migrate_all,
             )
         return self._drivers[lineage.name]
 
@@ -275,9 +272,7 @@ class Registry(MachineVersions):
         lineage = self.lineages[words[1]]
         if lineage.migration is None or lineage.entry.serial != words[2]:
             raise TryAgain("another step came first")
-        values: dict[str, Any] = lineage.migration.compute(
-            0 if words[-1] else 2 * thresholds.migrated_items_max
-        )
+        values: dict[str, Any] = lineage.migration.compute_switch(is_all=words[-1])
         return values
 
     def finish_switch(self, words: list[Any], values: Any, store_changes: Any) -> None:
@@ -286,51 +281,14 @@ class Registry(MachineVersions):
             *words[2:], values, store_changes
         )
 
-    def entries_at_once(self, lineage: Lineage) -> Iterator[list[Any]]:
-        """The entries that bring a machine to its newest version, where pauses do not matter.
+    def local_entries(self, *lineages: Lineage) -> Iterator[list[Any]]:
+        """The entries that migrate some machines, or else all; see `local.local_entries`."""
+        return local_entries(list(lineages) or self.in_order(), self.executor)
 
-        Apply each before taking the next. Raises CommandError if a cluster would refuse.
-        """
-        while True:
-            self._transaction.follow_level()
-            lineage.examine()
-            entry = lineage.entry
-            release = lineage.next
-            serial = lineage.entry.serial
-            current = None if lineage.conflict else lineage.releases.get(lineage.active)
-            if lineage.conflict and (entry.converting or release is None):
-                raise CommandError(lineage.conflict)
-            if entry.converting and entry.is_computed:
-                yield step_words(lineage, MIGRATE, "move", min(entry.converting), sys.maxsize)
-            elif entry.converting:
-                yield self._old_logs.last_conversion_step(lineage)
-            elif entry.spare:
-                yield step_words(lineage, MIGRATE, "discard")
-            elif current is not None and not lineage.is_recorded(current):
-                data = catalog.CatalogEntry(**lineage.record(current)).encode()
-                yield step_words(lineage, MIGRATE, "note", data)
-            elif current is not None and lineage.incomplete(current):
-                field = lineage.incomplete(current)[0]
-                yield from _fill_entries(lineage, current, field)
-                step = lineage.filled(current, field, lineage.entry.serial != serial)
-                yield step_words(lineage, MIGRATE, *step)
-            elif release is not None:
-                migration = Migration(lineage, release)
-                for field in migration.prefilled:
-                    yield from _fill_entries(lineage, release, field)
-                if not migration.rehearse():  # a cluster would run it on a forked copy
-                    migration.run(0, commits=False, is_alone=True)
-                lineage.migration, entry = (
-                    migration,
-                    catalog.CatalogEntry(**lineage.record(release)),
-                )
-                yield step_words(lineage, COMPUTED_STEP, *migration.switch_step(entry, True))
-                if lineage.entry.version != release.version:
-                    raise CommandError(f"{lineage.name}: the migration did not take effect")
-            else:
-                return
-            if lineage.entry.serial == serial:
-                raise CommandError(f"{lineage.name}: no majority took the migration")
+    def _migrate_all(self) -> None:
+        due = [lineage for lineage in self.in_order() if lineage.next]
+        for words in self.local_entries(*due):
+            self.apply(None, words)
 
     def _doing(self, name: str, entry: catalog.CatalogEntry) -> str:
         """The progress of a machine's migration or completion. Only the leader knows all of it."""
@@ -405,9 +363,3 @@ class Registry(MachineVersions):
                 "removed": catalog.removed_with_data(databases, name),
             }
         return {**self.cluster.overview(), "machines": machines}
-
-
-def _fill_entries(lineage: Lineage, release: Release, field: str) -> Iterator[list[Any]]:
-    for _, title, items in fills(release, field):
-        if items:
-            yield step_words(lineage, MIGRATE, "fill", title, items)

@@ -297,8 +297,9 @@ class Release:
 
     @cached_property
     def code(self) -> int:
-        """A fingerprint of the schema and the migration's code."""
-        return catalog.checksum([self._step_name(self.current.schema), self.migration_codes])
+        """A fingerprint of the schema, the migration's code, and the fields that it drops."""
+        outline = self._step_name(self.current.schema)
+        return catalog.checksum([outline, self.migration_codes, *sorted(self.dropped)])
 
     @cached_property
     def types(self) -> dict[str, Any]:

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import MACHINES, read_value
 from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.kinds import SPARE
@@ -184,6 +185,14 @@ class MigrationSteps:
 
         self._databases.change(title + SPARE, MIGRATE, put)
         return self._entry.but(spare=sorted({*self._entry.spare, title}))
+
+    def extend(self, titles: list[str], gap_ms: int) -> CatalogEntry:
+        """Extend the leases in these tables, and in their next contents; see `frozen_leases`."""
+        for title in titles:
+            ttl_pause.register(self._databases, title)
+            for store in map(self._databases.enter, (title, title + SPARE)):
+                ttl_pause.extend_store(store, gap_ms, self._transaction.store.now_ms)
+        return self._entry
 
     def replace(self, data: bytes, commands: dict[str, Any]) -> CatalogEntry:
         """Put the loaded contents and the new version in charge."""

@@ -271,7 +271,7 @@ def test_an_unchanged_machine_cannot_pass_cents_to_the_class_that_takes_euros():
 
 @pytest.mark.parametrize("fees", [NoFees, CarefulFees])
 def test_a_migrate_waits_for_the_migration_of_the_machine_that_it_calls(monkeypatch, fees):
-    fork_with(monkeypatch, list)
+    fork_with(monkeypatch, lambda: [None])
     monkeypatch.setattr(SnapshotScheduler, "save_copy", lambda it, saved, _: it.want(saved, None))
     with Cluster(1, machines=[Fees, Bills]) as cluster:
         cluster.client().call("fees.touch")

@@ -78,7 +78,7 @@ class Bench:
         return self.node.worker.table.resolve(words[0]).function(self.node, [*words])
 
     def migrate(self) -> Bench:
-        for words in self.versions.entries_at_once(self.lineage):
+        for words in self.versions.local_entries(self.lineage):
             self.versions.apply(self.node, words)
         return self
 

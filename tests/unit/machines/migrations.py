@@ -31,7 +31,7 @@ def switch(run: Bench) -> None:
     if run.node.store.level < LEVEL_MIN:
         step(run, "switch", entry.encode(), {}, lineage.entry.encode(), 10, False)
         return
-    lineage.migration = Migration(lineage, lineage.newest)
+    lineage.migration = Migration(lineage, lineage.newest, run.versions.executor)
     words = lineage.migration.switch_step(entry, False)
     run.versions.apply(run.node, step_words(lineage, COMPUTED_STEP, *words))
 

@@ -75,7 +75,7 @@ def test_a_filling_that_has_not_ended_is_announced() -> None:
         return Bench(kind, before=holding(account(), account()(1)))
 
     unfilled = second()
-    unfilled.versions.apply(None, next(unfilled.versions.entries_at_once(unfilled.lineage)))
+    unfilled.versions.apply(None, next(unfilled.versions.local_entries(unfilled.lineage)))
     assert "still being filled" in warnings(unfilled)
     assert "still being filled" not in warnings(second().migrate())
 

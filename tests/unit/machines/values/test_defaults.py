@@ -17,7 +17,6 @@ from pyraft_fast._legacy.machines.factories import varies
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._feed.frozen import FrozenItems
 from pyraft_fast.machines._versions.completion import fills
-from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.steps import step_words
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
@@ -78,7 +77,7 @@ def half_filled(fields) -> Bench:
     run = Bench(machine(*fields(first)[:2])).migrate()
     run(fields(first)[2])
     run = Bench(machine(*fields(second)[:2]), before=run)
-    run.versions.apply(None, next(run.versions.entries_at_once(run.lineage)))
+    run.versions.apply(None, next(run.versions.local_entries(run.lineage)))
     run = Bench(machine(*fields(third)[:2]), before=run)
     run.versions.examine()
     return run
@@ -126,7 +125,7 @@ def test_records_that_are_stored_by_position_keep_their_first_defaults() -> None
     first, run = start(None)
     run.migrate()(lambda m: m.t.update(a=first(1)))
     _, run = start(run, ("note", str, "none"), ("vat", int, 19))
-    run.versions.apply(None, next(run.versions.entries_at_once(run.lineage)))
+    run.versions.apply(None, next(run.versions.local_entries(run.lineage)))
     third, run = start(run, ("note", str, "none"), ("vat", int, 7))
     assert run.migrate()(lambda m: m.t["a"]) == third(1, "none", 19)
 
@@ -208,7 +207,6 @@ def test_migrate_sees_the_generated_defaults_that_are_stored() -> None:
     old(lambda m: m.t.update(a=first(1)))
     fields = {"t": dict[str, account(GENERATED, frozen=True)], "ids": list[UUID]}
     run = release(old, fields, {"migrate": migrate})
-    assert not Migration(run.lineage, run.lineage.newest).rehearse()  # the leader must rebuild
     assert run.migrate()(lambda m: m.ids == [m.t["a"].id])
 
 

@@ -25,7 +25,7 @@ def test_a_table_can_be_cleared_and_refilled_before_the_switch():
     old(lambda m: m.prices.update(dict.fromkeys(range(100), 1)))
     bench = Bench(Cents, before=old)
     lineage = bench.lineage
-    migration = lineage.migration = Migration(lineage, lineage.newest)
+    migration = lineage.migration = Migration(lineage, lineage.newest, bench.versions.executor)
     converter = migration.conversions["prices"]
     converter.follow()
     while converter.left:

@@ -41,7 +41,8 @@ class Hold(NamedTuple):
 def test_a_table_that_fills_after_the_rehearsal_stops_the_switch(fields: Any, body: Any) -> None:
     old = machine({"t": dict[str, Owned], "u": dict[str, int]})
     run = Bench(machine(fields, body, version=2, earlier=[old]), before=Bench(old).migrate())
-    words = next(run.versions.entries_at_once(run.lineage))
+    entries = run.versions.local_entries()
+    words = next(entries)
     run(lambda m: m.t.update(a=Owned("ann")))
     run.versions.apply(run.node, words)
     assert run.lineage.version == 1
@@ -108,7 +109,11 @@ def test_a_step_that_would_fail_stays_out_of_the_log() -> None:
 
     cluster: Any = SimpleNamespace(propose=propose, machine_offers=dict, loop=time)
     with pytest.raises(CommandError, match="a negative price"):
-        list(islice(MigrationDriver(run.lineage, cluster, run.versions.executor, list)._due(), 100))
+        list(
+            islice(
+                MigrationDriver(run.lineage, cluster, run.versions.executor, list, list)._due(), 100
+            )
+        )
 
 
 def test_a_note_does_not_move_the_cursor_back() -> None:
@@ -139,7 +144,7 @@ def test_using_an_index_in_migrate_counts_as_walking_the_table() -> None:
 
     run = Bench(Counted, before=filled())
     with using({"migrated_items_max": 100}):
-        assert not Migration(run.lineage, run.lineage.newest).rehearse()
+        assert not Migration(run.lineage, run.lineage.newest, run.versions.executor).rehearse()
     assert run.migrate()(lambda m: m.cheap) == 10
 
 

@@ -46,11 +46,12 @@ def test_changed_types_are_noticed(
 ) -> None:
     before = Bench(machine({"t": dict[str, old]})).migrate()
     before(lambda m: m.t.update(a=value))
-    run = Bench(machine({"t": dict[str, new]}, version=version), before=before)
+    earlier = [before.lineage.newest.shape.kind] if version else []
+    run = Bench(machine({"t": dict[str, new]}, version=version, earlier=earlier), before=before)
     if message:
         with pytest.raises(CommandError, match=message):
             run.migrate()
-        assert run.lineage.entry == before.lineage.entry
+        assert run.lineage.entry.but(problem="", serial=0) == before.lineage.entry.but(serial=0)
     else:
         assert run.migrate().lineage.entry.schema == run.lineage.newest.schema
 
@@ -91,7 +92,9 @@ def test_removing_a_field_of_a_record_never_deletes_the_records(is_dict: bool) -
     old = Bench(machine({"t": dict[str, OldTicket] if is_dict else OldTicket})).migrate()
     old(lambda m: setattr(m, "t", {"a": OldTicket("jam")} if is_dict else OldTicket("jam")))
     path = "t[].legacy" if is_dict else "t.legacy"
-    assert migrated() == migrated(drops=[path]) == Ticket("jam")
+    assert (
+        migrated(earlier=[old.lineage.newest.shape.kind]) == migrated(drops=[path]) == Ticket("jam")
+    )
     with pytest.raises(CommandError, match=r"would delete all of t, not just t(\[\])?.legacy"):
         migrated(drops=["t"])
     assert migrated({"step": converts("t")(without_legacy)}) == Ticket("jam")
@@ -157,7 +160,7 @@ def test_other_machines_reach_only_the_class_in_charge() -> None:
     assert run(lambda m: m.other(First)).__class__ is First
     with pytest.raises(TryAgain, match="calls version 2 of seats, which has version 1"):
         run(lambda m: m.other(Second).seats)
-    for words in run.versions.entries_at_once(run.versions.lineages["seats"]):
+    for words in run.versions.local_entries(run.versions.lineages["seats"]):
         run.versions.apply(run.node, words)
     assert run(lambda m: m.other(Second)).__class__ is Second
     with pytest.raises(TryAgain, match="calls version 1 of seats, which has version 2"):

@@ -1,0 +1,61 @@
+"""The switch of a migration below level 5, where every node ran it and stored its changes."""
+
+from __future__ import annotations
+
+from decimal import getcontext
+
+from pyraft_fast._legacy.machines.conversion import CursorConversion
+from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._state.transaction import TooManyItems
+from pyraft_fast.machines._versions.converters import converted, like_a_command
+from pyraft_fast.machines._versions.migration import reporting_errors, swap_renamed
+from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.result_checks import check_losses, check_timers
+
+
+def replay_switch(plan: Plan, items_max: int) -> None:
+    """Rename tables, convert single values and call `migrate`, all or nothing.
+
+    Raises CommandError, or TooManyItems beyond `items_max` unless that is 0.
+    """
+    release, transaction = plan.release, plan.lineage.transaction
+    plan.check_targets()
+    swap_renamed(plan)
+    for name in plan.steps.keys() & release.tables.keys():
+        release.tables[name].conversion = CursorConversion(release.tables[name], plan.steps[name])
+
+    is_done = False
+    transaction.begin(f"{plan.lineage.name}.migrate", True, False)
+    transaction.walk_max = items_max
+    try:
+        _change(plan)
+        transaction.settle()
+        if 0 < 3 * items_max < sum(len(view.changes) for view in transaction.parts):
+            raise TooManyItems
+        check_losses(plan)
+        check_timers(plan)
+        transaction.commit()
+        is_done = True
+    finally:
+        transaction.end()
+        transaction.walk_max = 0
+        if not is_done:
+            swap_renamed(plan)
+            plan.lineage.follow_catalog()
+
+
+def _change(plan: Plan) -> None:
+    machine = plan.release.machine
+    fields = machine._fields
+    fields.assign(VERSION, plan.release.version)
+    for name, step in plan.release.written_shape.steps.items():
+        stored = fields.data.get(step.source)
+        if name in fields.forms and stored is not None:
+            fields.remove(step.source)
+            form = fields.transaction.current_rules().writer_of(fields.forms[name])
+            fields.changes[name] = converted(step, form, stored, fields.title, step.source)
+    if plan.runs_migrate:
+        with reporting_errors():
+            like_a_command(getcontext(), machine.migrate)(plan.source)
+    for name in plan.drops:
+        fields.remove(name)

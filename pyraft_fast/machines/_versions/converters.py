@@ -1,0 +1,174 @@
+"""Runs a program's `@converts` function on one stored value, and checks what it returns."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Set
+from copy import deepcopy
+from decimal import Context, localcontext
+from enum import Enum
+from functools import cache, partial, wraps
+from itertools import product
+from typing import Any
+
+from pyraft_fast._commands.running_loop import with_loop
+from pyraft_fast._commands.state.computed import Interrupted
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._classes.shape import FieldMigration
+from pyraft_fast.machines._classes.timers import Timer, TimerTable
+from pyraft_fast.machines._values.leaves import members_of
+from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.purpose import ENCODE
+from pyraft_fast.machines._values.value_type import ValueType, noting
+from pyraft_fast.machines._values.walk import records_in
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.release import Release
+
+
+def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, name: str) -> Any:
+    """The stored form of an old value after its conversion. Raises CommandError."""
+    try:
+        notes = noting()
+        new = form.keep(step.function(step.old.fetch(stored, notes)), None, has_limits=True)
+        if notes.has_unknown and step.kept:
+            _check_kept(step, form.traits.dropped, stored, new)
+        return new
+    except (MemoryError, Interrupted):
+        raise
+    except BaseException as error:  # SystemExit too
+        raise CommandError(
+            f"{step.function.__name__} cannot convert {title}[{name!r}]: "
+            f"{type(error).__name__}: {explained(error)}"
+        ) from None
+
+
+def _check_kept(step: FieldMigration, drops: Set[str], stored: bytes, new: Any) -> None:
+    """A newer caller may have stored a new field through the old class, which kept it unseen."""
+    before = decode(stored)
+    unseen = {}
+    for record in records_in(step.old.codec, before, step.old.fetch(stored)):
+        kept = step.kept - record.undeclared_at(drops)
+        unseen[id(record.data)] = kept & record.unknown.keys()
+    lost = {*_changed_fields(before, decode(new) if type(new) is bytes else new, unseen)}
+    if lost:
+        raise TypeError(
+            f"a newer caller has stored {min(lost)!r}, which its parameter's type lacks; "
+            "declare it there with a default, and pass it on"
+        )
+
+
+def _changed_fields(before: Any, after: Any, names: Mapping[int, Set[str]]) -> Iterator[str]:
+    """The fields that differ or are gone afterwards. `names` has them by the id of their dict."""
+    later = _parts_of(after)
+    for key, part in _parts_of(before).items():
+        if key not in names.get(id(before), ()):
+            yield from _changed_fields(part, later.get(key), names)
+        elif repr(part) != repr(later.get(key)):  # NaN equals nothing
+            yield key
+
+
+def _parts_of(data: Any) -> dict[Any, Any]:
+    if isinstance(data, list):
+        return dict(enumerate(data))
+    return data if isinstance(data, dict) else {}
+
+
+def _keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any]:
+    """The converter, which fails if it has translated an enum's member by its value.
+
+    To pydantic, the old `IntEnum` member BOOKED is just 1, which may be HELD now.
+    """
+
+    def convert(old: Any) -> Any:
+        before = {*_members_in(step.old.root.lower(old, ENCODE))}
+        new = step.function(old)
+        after = {*_members_in(form.root.lower(new, ENCODE))}
+        for cls, name in after:
+            for was in (kind[name] for kind, name in before if issubclass(kind, int | str)):
+                is_lost = was.name in cls.__members__ and (cls, cls[was.name].name) not in after
+                if is_lost and was.value == cls[name].value:
+                    raise TypeError(
+                        f"{was!r} has become {cls[name]!r}; write {cls.__name__}[member.name]"
+                    )
+        return new
+
+    return wraps(step.function)(convert) if _renumbers(step.old, form) else step.function
+
+
+def _renumbers(old: ValueType, new: ValueType) -> bool:
+    """Whether a member has another value in an enum of the same name."""
+    return any(
+        member.value != after.__members__.get(name, member).value
+        for before, after in product(old.traits.enums, new.traits.enums)
+        if before.__name__ == after.__name__
+        for name, member in before.__members__.items()
+    )
+
+
+def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
+    """Classes and names, because the members of an `IntEnum` equal those of any other."""
+    if isinstance(data, Enum):
+        known = type(data).__members__
+        yield from ((type(data), one.name) for one in members_of(data) if one.name in known)
+    elif isinstance(data, dict | list | tuple):
+        for part in data.items() if isinstance(data, dict) else data:
+            yield from _members_in(part)
+
+
+def guarded_step(release: Release, field: str, stored: CatalogEntry) -> FieldMigration:
+    """The converter of a field, with checks for the mistakes that would lose data in silence."""
+    step = release.written_shape.steps[field]
+    table = release.tables.get(field)
+    decimals = release.machine._work.decimals
+    if isinstance(table, TimerTable):
+        function = _checking_calls(step, table, partial(release.timer_losses, stored=stored))
+        return step._replace(function=like_a_command(decimals, function))
+
+    form = release.part_of(field).form_of(field)
+    function = _keeping_names(step, form)
+    if step.returns_record:
+        function = _returning(function)
+    kept = frozenset(form.traits.field_names)
+    return step._replace(function=like_a_command(decimals, function), kept=kept)
+
+
+def _checking_calls(
+    step: FieldMigration, table: TimerTable, losses_of: Callable[[str], list[str]]
+) -> Callable[[Any], Any]:
+    """A converter of timers must return calls that their writes accept."""
+    losses_of = cache(losses_of)
+
+    @wraps(step.function)
+    def convert(old: Timer) -> Timer:
+        problems = losses_of(old.command)
+        before = deepcopy(old) if problems else None  # the converter may change it in place
+        new = step.function(old)
+        if problems and new is old and new == before:
+            advice = "change its arguments, or return a copy if they are right"
+            raise CommandError(f"{problems[0]}; {advice}")
+        return table.checked(new)
+
+    return convert
+
+
+def _returning(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """A forgotten `return` would turn every item of a `dict[str, Seat | None]` into None."""
+
+    @wraps(function)
+    def run(old: Any) -> Any:
+        if (new := function(old)) is None and old is not None:
+            raise TypeError("it has returned None, which its annotation does not allow")
+        return new
+
+    return run
+
+
+def like_a_command(decimals: Context, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """Like a command, it gets its own decimal context. Its `prec = 4` must round nobody else."""
+
+    @wraps(function)
+    def run(value: Any) -> Any:
+        with localcontext(decimals):
+            return with_loop(None, function, value)
+
+    return run

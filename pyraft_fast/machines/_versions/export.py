@@ -1,0 +1,68 @@
+"""Cuts the result of a large `migrate` into pages for the log.
+
+The switch must take no time, so it cannot apply a million changes. Instead, each store that changes
+gets its whole next contents in its spare store, and the switch exchanges the two.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, TypeAlias
+
+from pyraft_fast._commands.state.results import StoreChange, store_change
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._thresholds import thresholds
+from pyraft_fast.machines._versions.catalog import stores_of
+from pyraft_fast.machines._versions.conversion import Converter
+from pyraft_fast.machines._versions.migration import Migration, size_of
+
+Item: TypeAlias = tuple[str, Any, int | None]  # name, stored value, deadline
+
+
+def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[Any]]]:
+    """Run a migration, and yield the arguments of its `load` steps. Raises CommandError."""
+    plan = migration.plan
+    databases = plan.lineage.transaction.databases
+    changes = {change.title: change for change in migration.compute_large()}
+    converters = {plan.title(name): converter for name, converter in migration.conversions.items()}
+    sources: dict[str, str] = {}  # where the old items of a store are, if not in that store
+    for first, other in plan.renames:
+        sources[first], sources[other] = sources.get(other, other), sources.get(first, first)
+
+    for store in stores_of(databases, plan.lineage.name):
+        title = str(store.number)
+        if title in plan.dropped:
+            yield title, []
+        elif title in changes or title in converters or title in sources:
+            old = databases.enter(sources.get(title, title))
+            change = changes.get(title) or store_change(title, {}, {}, ())
+            for page in _pages(_items_after(old, converters.get(title), change), page_bytes):
+                yield title, page
+
+
+def _items_after(old: Store, converter: Converter | None, change: StoreChange) -> Iterator[Item]:
+    """A store's items once a change is applied, in the order that `StoreView.take` gives them."""
+    changed, removed, deadlines = change.items, change.removed, change.deadlines
+    for name, stored in old.data.pairs():
+        if name not in changed:
+            value = stored if converter is None else converter.current(name, stored)
+            yield name, value, deadlines.get(name, old.deadlines.get(name))
+        elif name not in removed and changed[name] is not None:
+            yield name, changed[name], deadlines.get(name)
+
+    for name, stored in changed.items():
+        if stored is not None and (name in removed or name not in old.data):
+            yield name, stored, deadlines.get(name)
+
+
+def _pages(items: Iterator[Item], page_bytes: int) -> Iterator[list[Any]]:
+    """Flat lists of items. There is at least one, since an empty store replaces the old one too."""
+    page: list[Any] = []
+    size = 0
+    for item in items:
+        page += item
+        size += len(item[0]) + size_of(item[1])
+        if len(page) == 3 * thresholds.migrated_items_max or size > page_bytes:
+            yield page
+            page, size = [], 0
+    yield page

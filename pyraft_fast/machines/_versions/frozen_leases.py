@@ -1,0 +1,58 @@
+"""Keeps a machine's leases from ending while a large `migrate` refuses their renewals.
+
+A lease that has ended cannot be brought back, since a read may have seen that. So the leader gives
+the time back in advance, a second at a time, and a lease may end up to 1.5 s late. If the leader
+fails, the election pauses all leases as usual, and the next leader lets the machine take writes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._commands.state import ttl_pause
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast.machines._state.containers import PausedTtlTable
+from pyraft_fast.machines._versions.lineage import Job
+from pyraft_fast.machines._versions.plan import Plan
+
+STEP_MS: Final = 1000
+MARGIN_SECONDS: Final = 0.5  # for the next extension to get through the log
+
+
+class FrozenLeases:
+    """The leases of one migration. `now` is a steady clock, and `submit` logs a step."""
+
+    def __init__(self, plan: Plan, now: Callable[[], float], submit: Callable[..., Job]) -> None:
+        self._now = now
+        self._submit = submit
+        self._covered_until = now()
+        self._since_fork_ms = 0
+
+        self._titles: set[str] = set()
+        transaction = plan.lineage.transaction
+        if transaction.current_rules().extends_frozen_leases:
+            stored = transaction.databases.enter(ttl_pause.TABLES).data
+            tables = plan.release.tables.values()
+            self._titles = {title for title in stored if title.startswith(plan.title(""))}
+            self._titles |= {table.title for table in tables if isinstance(table, PausedTtlTable)}
+
+    def extend_if_due(self) -> Job:
+        """Run this as soon as the machine is frozen, and then between all other steps."""
+        behind_seconds = self._now() - self._covered_until
+        if self._titles and behind_seconds > -MARGIN_SECONDS:
+            gap_ms = STEP_MS + max(0, round(1000 * behind_seconds))
+            yield from self._submit(MIGRATE, "extend", sorted(self._titles), gap_ms)
+            self._covered_until += gap_ms / 1000
+            self._since_fork_ms += gap_ms
+
+    def note_fork(self) -> None:
+        """The child copies the deadlines as they are now."""
+        self._since_fork_ms = 0
+
+    def catch_up(self, title: str, items: list[Any]) -> None:
+        """Add the extensions since then to a page from the child."""
+        if title in self._titles:
+            items[2::3] = [
+                None if end is None else end + self._since_fork_ms for end in items[2::3]
+            ]

@@ -1,0 +1,168 @@
+"""Runs the leader's driver where pauses do not matter: in a test cluster, a tool or a forked copy.
+
+A user's test is worth something only if it takes the path that production takes with the same data.
+So we replace the driver's surroundings, and none of its decisions. There are no other nodes to wait
+for, no snapshot is written, and what would run in a child process runs in this one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from pyraft_fast._commands.state.computed import Executor
+from pyraft_fast._commands.upgrades import NodeOffers
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.machines._versions.driver import MigrationDriver
+from pyraft_fast.machines._versions.lineage import Job, Lineage
+from pyraft_fast.machines._versions.release import Release
+
+ATTEMPTS_MAX: Final = (
+    10  # of a machine's jobs that end with TryAgain; a leader would go on for ever
+)
+
+
+def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[Any]]:
+    """The log entries that bring these machines to their newest versions.
+
+    Apply each before you take the next. Raises CommandError if a cluster would refuse the release.
+    """
+    host = LocalHost()
+    drivers: list[LocalDriver] = []
+    for lineage in lineages:
+        lineage.transaction.follow_level()
+        lineage.examine()
+        if lineage.conflict and (lineage.entry.converting or lineage.next is None):
+            raise CommandError(lineage.conflict)
+        # Nothing serves here, so the release as a whole needs no rehearsal before its real run.
+        drivers.append(LocalDriver(lineage, host, executor, lambda: drivers, lambda: None))
+
+    # The drivers wait for each other, so they take turns, as they do on a leader's loop.
+    is_busy = True
+    while is_busy:
+        is_busy = False
+        for lineage, driver in zip(lineages, drivers, strict=True):
+            before = lineage.entry
+            is_busy |= driver.take_turn()
+            if not host.proposed:
+                continue
+            yield host.proposed.pop()
+            if lineage.entry.serial == before.serial:
+                raise CommandError(f"{lineage.name}: no majority took the migration")
+            if lineage.entry.version != before.version:
+                lineage.examine()
+                for other in drivers:  # one may have failed for lack of this version
+                    other.failure = None
+
+    for lineage, driver in zip(lineages, drivers, strict=True):
+        if driver.failure is not None:
+            raise driver.failure
+        if lineage.conflict and lineage.next is None:
+            raise CommandError(lineage.conflict)
+
+
+class LocalHost:
+    """A `MigrationHost` without other nodes. Its clock stands still, and it logs nothing."""
+
+    folder = ""
+
+    def __init__(self) -> None:
+        self.host: Any = self
+        self.loop: Any = self
+        self.proposed: list[list[Any]] = []
+
+    def time(self) -> float:
+        return 0.0
+
+    def log_info(self, text: str) -> None:
+        """The caller gets a failure as an exception."""
+
+    log_warn = log_error = log_info
+
+    def machine_offers(self) -> Mapping[str, NodeOffers]:
+        return {}
+
+    def propose(self, words: list[object]) -> None:
+        self.proposed.append(words)
+
+    def save(self, saved: Future, path: str) -> bool:
+        return False
+
+    def switched(self) -> None:
+        """No reads wait for the switch."""
+
+    def overview(self) -> dict[str, Any]:
+        return {}
+
+
+class FinishedJob:
+    """The results of a function, encoded as if they had come from a child process."""
+
+    is_running = False
+
+    def __init__(self, function: Callable[[], Iterable[Any]]) -> None:
+        self._results = [packb(result) for result in function()]
+
+    def results(self) -> Iterator[Any]:
+        return map(unpackb, self._results)
+
+    def close(self) -> None:
+        self._results.clear()
+
+
+class LocalDriver(MigrationDriver):
+    """A driver that runs only in `take_turn`, and leaves no trace outside the log."""
+
+    failure: Exception | None = None  # while it is set, no new job begins
+    _attempts = 0
+
+    def take_turn(self) -> bool:
+        """Run until the job waits. Returns False if there was nothing to do."""
+        was_busy = self._job is not None
+        if self._job is None:
+            if self.failure is not None:
+                return False
+            self._job = self.run()
+        try:
+            next(self._job)
+        except StopIteration:
+            self._job = None
+            return was_busy
+        except TryAgain:
+            self._job = None
+            self._attempts += 1
+            if self._attempts >= ATTEMPTS_MAX:
+                name = self._lineage.name
+                raise CommandError(f"{name}: the migration did not take effect") from None
+        return True
+
+    def _report(self, error: Exception) -> Job:
+        self.failure = error
+        return super()._report(error)
+
+    def _fork(self, function: Callable[[], Iterable[Any]]) -> FinishedJob:
+        return FinishedJob(function)
+
+    def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
+        return function()
+
+    def _back_up(self, release: Release, is_small: bool) -> Generator[float, None, str]:
+        yield 0.0
+        return ""
+
+    def _cpu_seconds(self) -> float:
+        return 0.0  # so a test gets the same entries in every run
+
+    def _remember_code(self, release: Release) -> bool:
+        return False
+
+    # A tool may open a backup from below level 5. It raises the level by itself.
+
+    def _awaits_level(self) -> bool:
+        return False
+
+    def _finish_old_conversion(self, release: Release | None) -> Job:
+        name, _, _, *step = self._lineage.old_logs.last_conversion_step(self._lineage)
+        return self._submit(name, *step)

@@ -1,0 +1,231 @@
+"""What a migration will do to each field, and the checks that it can read the stored data.
+
+Stored bytes do not say what they mean: 100 may be euros or cents, and 2 may be PAID or HELD. The
+catalog has their types, and only the chain of classes has their units. So these checks compare the
+new class with both, before any of its code runs. Each refusal names the line that lifts it.
+"""
+
+from __future__ import annotations
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._classes.machine import unclaimed_fields
+from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._versions.advice import with_remedy
+from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
+from pyraft_fast.machines._versions.evolution import key_losses
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.schema import (
+    TABLE,
+    labels,
+    losses,
+    record_fields,
+    relabelings,
+    reuses,
+    stored_type,
+)
+
+
+class Plan:
+    """The way from the state that `stored` describes to `release`."""
+
+    def __init__(self, lineage: Lineage, release: Release, stored: CatalogEntry) -> None:
+        self.lineage = lineage
+        self.release = release
+        self.stored = stored
+        self.source = lineage.version
+        self.steps = release.shape.steps  # the converters, by the field that gets their result
+        self.drops = release.shape.drops
+        self.runs_migrate = release.runs_migrate(self.source)
+
+        # These two name stores.
+        self.dropped = [self.title(name) for name in self.drops]
+        self.renames = [
+            [self.title(name), self.title(step.source)]
+            for name, step in sorted(self.steps.items())
+            if name in release.tables and step.source != name
+        ]
+
+    def title(self, field: str) -> str:
+        """The title of a table's store."""
+        return f"{self.lineage.name}.{field}"
+
+    def holds(self, field: str) -> bool:
+        """Whether anything is stored for a field of the old version."""
+        return field in self.stored.schema and self.lineage.holds(field, self.stored.schema)
+
+    def kept_fields(self) -> list[str]:
+        """The fields that the new class takes over as they are."""
+        names = sorted(self.stored.schema.keys() - self.release.migrated)
+        return [name for name in names if not self.release.losses(name, self.stored)]
+
+    def misread_fields(self) -> dict[str, list[str]]:
+        """The fields that the new class declares with a type that does not fit, with the reasons.
+
+        `migrate` may clear or replace those, but must not read them. That includes dropped fields,
+        which it often reads in order to fill others.
+        """
+        converted = {*self.steps, *(step.source for step in self.steps.values())}
+        names = filter(self.holds, sorted(self.release.schema.keys() - converted))
+        reasons = {name: self.release.losses(name, self.stored) for name in names}
+        return {name: found for name, found in reasons.items() if found}
+
+    def check(self) -> None:
+        """Raise CommandError if the migration could misread or overwrite data.
+
+        An empty field needs no check, so call this again whenever the data may have changed.
+        """
+        self._check_source()
+        self._check_unclaimed_converters()
+        self._check_second_attempt()
+        if self.stored.schema:  # states of release 0.2 have none
+            for name in self.steps:
+                self._check_converter(name)
+        self._check_drops()
+        self.check_targets()
+
+    def _check_source(self) -> None:
+        """The new class must have been written for the stored version."""
+        version, kind = self.release.version, self.release.shape.kind
+        earlier = [cls.machine_version or 1 for cls in kind.machine_earlier]
+        if self.source not in (version - 1, *earlier):
+            raise CommandError(
+                f"this program lacks version {version - 1}; deploy that first, or "
+                "name the class of the stored version in earlier=[...]"
+            )
+
+    def check_not_skipped(self) -> None:
+        """Raise CommandError if nothing shows that this class was written for the stored data.
+
+        After the switch, programs delete the old class and their converters. If an older backup
+        then meets that class, an empty migration would turn 100 euros into 100 cents. A class
+        that still has a migration may do without `earlier`, as released manuals have shown.
+        """
+        has_migration = self.steps or self.drops or self.release.dropped or self.runs_migrate
+        if has_migration or self.source in self.lineage.releases:
+            return
+        version = self.release.version
+        stores = stores_of(self.lineage.transaction.databases, self.lineage.name)
+        if any(name != VERSION for store in stores for name in dict.keys(store.data)):
+            raise CommandError(
+                f"the data have version {self.source}, but this program has neither that class nor "
+                f"a migration. Deploy the release that introduced version {version} first. If the "
+                "data need no change, name the old class in earlier=[...]"
+            )
+
+    def _check_unclaimed_converters(self) -> None:
+        shape = self.release.shape
+        kept = {*map(shape.attribute, self.kept_fields())}
+        for name in sorted(unclaimed_fields(shape.kind) & kept):
+            raise CommandError(
+                f"the converter for {name} would not run: put it into the body of "
+                f"{shape.kind.__name__}, with no decorator above @converts, and give it a name "
+                "that no other converter has"
+            )
+
+    def _check_second_attempt(self) -> None:
+        """Refuse a class that relies on an inherited migration, which a step back has undone.
+
+        class V2(V1, earlier=[V1])    turns euros into cents
+        class V3(V1, earlier=[V2])    turns them back
+        class V4(V2, earlier=[V3])    means cents, but what it inherits does not run again
+        """
+        kind = self.release.shape.kind
+        stored = self.lineage.releases.get(self.source)
+        if stored is None or issubclass(kind, stored.shape.kind) or self.runs_migrate:
+            return
+
+        for base in self.lineage.releases.values():
+            if base.shape.kind not in kind.__mro__[1:]:
+                continue
+            undone = _fields_changed_by_both(base, stored)
+            if undone is None and not self.steps:
+                raise CommandError(
+                    f"version {self.source} may have undone the `migrate` that this class "
+                    "inherits, which does not run again. Add `def migrate(self, version): "
+                    "super().migrate(version)`, or an empty `migrate` if the data need no change"
+                )
+            for name in sorted(filter(self.holds, (undone or set()) - {*self.steps, *self.drops})):
+                raise CommandError(
+                    f"version {self.source} has converted {name} since the class that this one "
+                    "inherits from, whose converter does not run again; give this class its own "
+                    f"@converts({self.release.shape.attribute(name)!r})"
+                )
+
+    def _check_converter(self, name: str) -> None:
+        step = self.steps[name]
+        if step.source not in self.stored.schema:
+            raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
+        for loss in self._converter_losses(name):
+            raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
+
+        # A key is stored as text, which no converter sees. As an `int | str`, 7 comes back as "7".
+        old = self.stored.schema[step.source]
+        if name in self.release.tables and self.holds(step.source):
+            for loss in key_losses(name, old, self.release.schema[name]):
+                raise CommandError(with_remedy(loss, self.release, name, old))
+
+    def _converter_losses(self, name: str) -> list[str]:
+        """Why the type of a converter's parameter cannot take the stored values."""
+        source, description = self.steps[name].source, self.release.description
+        is_table = name in self.release.tables
+
+        # Describe the field as the converter reads it: its own type, under the new class's keys.
+        parameter = description.shape.steps[name].old
+        taken = stored_type(parameter, description.is_former)
+        names = labels(parameter.codec, "[]" if is_table else "", description.is_former)
+        if is_table:
+            taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
+            own = self.release.labels.get(name, {})
+            names |= {path: label for path, label in own.items() if path.startswith(".keys()")}
+
+        problems = losses(source, self.stored.schema[source], taken)
+        for path in sorted(self.stored.removed.keys() - record_fields(source, taken)):
+            inner = path.removeprefix(source)
+            if inner.startswith((".", "[")) and name + inner not in self.release.dropped:
+                problems.append(
+                    f"{path} is stored, but its parameter's type lacks it; declare it there, "
+                    f"or delete it with drops=[{name + inner!r}]"
+                )
+        problems = problems or relabelings(source, self.stored.labels.get(source, {}), names)
+        return problems or reuses(source, self.stored.withdrawn_from(source), names)
+
+    def _check_drops(self) -> None:
+        """Refuse to delete whole records where the class has only lost some of their fields."""
+        for stored, attribute in self.release.shape.stated.items():
+            if (
+                attribute in self.drops
+                and attribute != stored
+                and attribute not in self.stored.schema
+            ):
+                raise CommandError(f"drops takes stored names, and {attribute} is {stored!r} there")
+        for name in filter(self.holds, self.drops):
+            old = record_fields(name, self.stored.schema[name])
+            new = record_fields(name, self.release.schema.get(name, {}))
+            if old - new and old & new:
+                raise CommandError(
+                    f"drops=[{name!r}] would delete all of {name}, not just {min(old - new)}. "
+                    f"Write drops=[{min(old - new)!r}] instead"
+                )
+
+    def check_targets(self) -> None:
+        """Raise CommandError if a converter moves a field into one that has data."""
+        for name, step in self.steps.items():
+            if step.source != name and self.holds(name):
+                raise CommandError(f"converting {step.source} would overwrite the data in {name}")
+
+
+def _fields_changed_by_both(base: Release, later: Release) -> set[str] | None:
+    """The fields that two migrations may both have changed, or None if that may be any.
+
+    We cannot see what a `migrate` changes, so we count it only in a step back. That is a class
+    which does not build on `base`.
+    """
+    first, second = set(base.shape.steps), set(later.shape.steps)
+    if base.version == 1 or issubclass(later.shape.kind, base.shape.kind):
+        return first & second
+    base_migrates = base.runs_migrate(base.version - 1)
+    later_migrates = later.runs_migrate(later.version - 1)
+    if base_migrates and later_migrates and not (first or second):
+        return None
+    return (first if later_migrates else first & second) | (second if base_migrates else set())

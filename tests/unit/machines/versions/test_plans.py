@@ -1,0 +1,184 @@
+"""A migration misreads nothing, and nothing is deleted while a release can still be rolled back."""
+
+import logging
+from dataclasses import dataclass, field
+from enum import Enum
+from uuid import UUID, uuid4
+
+import pytest
+
+from pyraft_fast import Leases, converts
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._versions.forked import ForkedJob
+from pyraft_fast.machines._versions.local import LocalHost
+from tests.support.thresholds import using
+from tests.unit.machines.bench import Bench, machine
+from tests.unit.server.fake import eventually
+
+State, ShiftedState = Enum("State", "NEW PAID"), Enum("State", "NEW HELD PAID")
+
+
+@dataclass
+class Customer:
+    visits: int
+    phone: str = ""
+
+
+@dataclass
+class Visitor:
+    visits: int
+
+
+@dataclass(frozen=True)
+class Member:
+    visits: int
+    id: UUID = field(default_factory=uuid4)
+
+
+@pytest.fixture(params=[2000, 1], ids=["small", "large"])
+def any_size(request):
+    with using({"migrated_items_max": request.param}):
+        yield
+
+
+def holding(kind, value, level=10):
+    bench = Bench(machine({"t": dict[int, kind]}), level=level).migrate()
+    bench(lambda m: m.t.update({1: value, 2: value}))
+    return bench
+
+
+def class_of(bench):
+    return bench.lineage.newest.shape.kind
+
+
+def release(old, fields, source="", body=(), **options):
+    """The next version, whose `migrate` runs `source`."""
+    body = {"migrate": lambda m, version: exec(source, {"m": m})} if source else body
+    return Bench(machine(fields, body, version=2, earlier=[class_of(old)], **options), before=old)
+
+
+def times_100(old: int) -> int:
+    return 100 * old
+
+
+def test_old_data_need_their_class_unless_the_release_has_a_migration():
+    old, fields = holding(int, 9), {"t": dict[int, int]}
+    with pytest.raises(CommandError, match=r"neither that class nor a migration.*earlier="):
+        Bench(machine(fields, version=2), before=old).migrate()
+    assert release(old, fields).migrate()(lambda m: m.t[1]) == 9
+
+    new = Bench(machine(fields, {"step": converts("t")(times_100)}, version=2), before=old)
+    assert "whose class this program lacks" in str(new.versions.warnings())
+    assert new.migrate()(lambda m: m.t[1]) == 900
+
+
+def test_a_second_attempt_must_say_whether_its_migrate_runs_again():
+    bench = holding(int, 9)
+    euros = class_of(bench)
+
+    class Cents(euros, name="m", version=2, earlier=[euros]):
+        def migrate(self, version):
+            self.t[1] *= 100
+
+    class Back(euros, name="m", version=3, earlier=[Cents]):
+        def migrate(self, version):
+            self.t[1] //= 100
+
+    class Again(Cents, name="m", version=4, earlier=[Back]): ...
+
+    class Advised(Cents, name="m", version=4, earlier=[Back]):
+        def migrate(self, version):
+            super().migrate(version)
+
+    with pytest.raises(CommandError, match=r"super\(\).migrate"):
+        Bench(Again, before=bench).migrate()
+    assert Bench(Advised, before=bench).migrate()(lambda m: m.t[1]) == 900
+
+
+@pytest.mark.parametrize(
+    ("declared", "source"),
+    [
+        (dict[int, ShiftedState], "m.names = [state.name for state in m.t.values()]"),
+        (dict[int, ShiftedState], "try: m.names = [m.t[1].name]\nexcept Exception: pass"),
+        (dict[int | str, State], "m.names = [repr(key) for key in m.t]"),
+    ],
+)
+def test_migrate_reads_a_field_only_with_its_stored_type(any_size, declared, source):
+    old = holding(State, State.PAID)
+    fields = {"t": declared, "names": list[str]}
+    with pytest.raises(CommandError, match=r"would misread.*its stored type"):
+        release(old, fields, source, drops=["t"]).migrate()
+
+    advised = release(old, fields | {"t": dict[int, State]}, source, drops=["t"])
+    assert advised.migrate()(lambda m: m.names[0]) in ("PAID", "1")
+    assert release(old, fields, "m.t.clear()").migrate()(lambda m: len(m.t)) == 0
+
+
+def test_a_converter_does_not_excuse_other_keys():
+    body = {"step": converts("t")(times_100)}
+    with pytest.raises(CommandError, match=r"t\.keys\(\).*keep t as it was"):
+        release(holding(int, 9), {"t": dict[int | str, int]}, body=body).migrate()
+
+
+def test_drops_never_deletes_what_migrate_has_stored(any_size):
+    old, fields = holding(int, 9), {"t": dict[str, str]}
+    with pytest.raises(CommandError, match=r"take it out of `drops`, and call self.t.clear"):
+        release(old, fields, "m.t['may'] = 'a'", drops=["t"]).migrate()
+    advised = release(old, fields, "m.t.clear(); m.t['may'] = 'a'; m.t.copy()")
+    assert advised.migrate()(lambda m: m.t.copy()) == {"may": "a"}
+
+
+def test_a_failed_migration_changes_no_stored_byte(any_size):
+    old = holding(Customer, Customer(1, "111"))
+    fields, source = {"t": dict[int, Member], "ids": list[UUID]}, "m.ids = [m.t[k].id for k in m.t]"
+    new = release(old, fields, f"{source}; 1 / 0", drops=["t[].phone"])
+    with pytest.raises(CommandError, match="ZeroDivisionError"):
+        new.migrate()
+    assert new(lambda m: dict(m.t.data)) == old(lambda m: dict(m.t.data))
+
+    new = release(old, fields, source, drops=["t[].phone"]).migrate()
+    assert new(lambda m: m.ids == [member.id for member in m.t.values()])
+    assert new(lambda m: b"phone" not in m.t.data["1"])
+
+
+@pytest.mark.parametrize(("level", "was_removed"), [(9, False), (10, False), (10, True)])
+def test_a_canary_drops_nothing(level, was_removed):
+    old = holding(Customer, Customer(1, "111"), level)
+    fields = {"t": dict[int, Visitor]}
+    if was_removed:
+        old = Bench(machine(fields), before=old).migrate()
+    canary = Bench(machine(fields, drops=["t[].phone"]), before=old, level=level)
+    assert canary.lineage.newest.code != old.lineage.newest.code, "or it would pass for everybody's"
+
+    canary(lambda m: setattr(m.t[1], "visits", 2))
+    assert canary(lambda m: b"phone" in m.t.data["1"])
+    assert canary.migrate()(lambda m: b"phone" not in m.t.data["1"])
+
+
+@pytest.mark.parametrize("source", ["list(m.t)", "for id in m.t: m.t[id].visits += 1"])
+def test_a_lease_outlasts_a_migration_that_refuses_its_renewals(monkeypatch, source):
+    fields = {"t": Leases[int, Visitor], "u": dict[int, int]}
+    old = Bench(machine(fields)).migrate()
+    old(lambda m: [(m.t.update({id: Visitor(0)}), m.t.expire(id, 1)) for id in range(20)])
+    new = release(old, fields, f"{source}\nm.u.update(dict.fromkeys(m.t, 1))")
+    monkeypatch.setattr(LocalHost, "time", lambda _: new.store.now_ms / 1000)
+    began_ms = new.store.now_ms
+
+    with using({"migrated_items_max": 1}):
+        for words in new.versions.local_entries():
+            new.store.now_ms += 200 if new.lineage.entry.is_frozen else 0
+            new.versions.apply(new.node, words)
+    assert new.store.now_ms - began_ms > 4000
+    assert new(lambda m: all(1 <= m.t.seconds_left(id) <= 2.5 for id in range(20)))
+
+
+def test_warnings_from_a_child_reach_the_log(tmp_path, caplog):
+    def work():
+        logging.getLogger("shop").warning("order %d has no price", 7)
+        return ["done"]
+
+    child = ForkedJob(work, str(tmp_path))
+    eventually(lambda: not child.is_running)
+    assert list(child.results()) == ["done"]
+    child.close()
+    assert caplog.record_tuples == [("shop", logging.WARNING, "order 7 has no price")]
