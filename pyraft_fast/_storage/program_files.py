@@ -14,6 +14,7 @@ import contextlib
 import json
 import os
 import sys
+from collections.abc import Callable
 from functools import cache
 from typing import Final
 
@@ -46,20 +47,43 @@ def _checksum(path: str) -> int:
         return os.fstat(file.fileno()).st_size << 32 | crc32c(file.read(READ_BYTES_MAX))
 
 
-def write_checksums(disk: Disk, path: str, checksums: dict[str, int]) -> None:
-    """Record them in a node's folder, unless they are there already. Raises OSError."""
-    if checksums != _read(disk, path):
-        replace_file(disk, path, [json.dumps(checksums).encode()])
+class ProgramFiles:
+    """The checksums in a node's folder. `take_checksums` gives those of this process.
 
+    A handler may import a module at its first call, so we look again after any import.
+    """
 
-def changed_modules(disk: Disk, path: str, checksums: dict[str, int]) -> list[str]:
-    """The loaded modules that were recorded with other contents. Release 0.9 has recorded none."""
-    recorded = _read(disk, path)
-    return sorted(name for name, now in checksums.items() if recorded.get(name, now) != now)
+    def __init__(self, disk: Disk, path: str, take_checksums: Callable[[], dict[str, int]]) -> None:
+        self._disk = disk
+        self._path = path
+        self._take_checksums = take_checksums
+        self._recorded: dict[str, int] = {}
+        self._loaded: dict[str, int] = {}
+        self._module_count = 0  # when those were taken
 
+    def read(self) -> None:
+        """Load what an earlier run has recorded. Release 0.9 has recorded nothing."""
+        try:
+            self._recorded = dict(json.loads(read_file(self._disk, self._path)))
+        except (OSError, TypeError, ValueError):
+            self._recorded = {}
 
-def _read(disk: Disk, path: str) -> dict[str, int]:
-    try:
-        return dict(json.loads(read_file(disk, path)))
-    except (OSError, TypeError, ValueError):
-        return {}
+    def loaded(self) -> dict[str, int]:
+        """The checksums of this process. It is the same dict until the next import."""
+        if len(sys.modules) != self._module_count:
+            self._module_count = len(sys.modules)
+            self._loaded = self._take_checksums()
+        return self._loaded
+
+    def changed(self) -> list[str]:
+        """The loaded modules that were recorded with other contents."""
+        loaded = self.loaded().items()
+        return sorted(name for name, now in loaded if self._recorded.get(name, now) != now)
+
+    def record(self) -> None:
+        """Write the checksums of this process, if they are new. Raises OSError, but only once."""
+        if self._recorded is self._loaded and len(sys.modules) == self._module_count:
+            return  # this runs after every batch of writes
+        before, self._recorded = self._recorded, self.loaded()
+        if before != self._recorded:
+            replace_file(self._disk, self._path, [json.dumps(self._recorded).encode()])

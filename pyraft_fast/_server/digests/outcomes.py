@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NoReturn, Protocol
@@ -35,7 +34,7 @@ from pyraft_fast._storage.outcomes import (
     RecordedOutcomes,
     encode_outcomes,
 )
-from pyraft_fast._storage.program_files import changed_modules, write_checksums
+from pyraft_fast._storage.program_files import ProgramFiles
 from pyraft_fast.future import run_serving_callback
 
 SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
@@ -75,10 +74,8 @@ class OutcomeLog:
         disk: Disk,
         module_checksums: Callable[[], dict[str, int]],
     ) -> None:
-        self._module_checksums = module_checksums
-        self._modules_path = NodeFile.MODULES.path(settings.folder, host.nid)
-        self._module_count = 0  # of all loaded modules, when they were last recorded
-        self._changed_modules: tuple[int, list[str]] = (0, [])  # after the count at that look
+        path = NodeFile.MODULES.path(settings.folder, host.nid)
+        self._program_files = ProgramFiles(disk, path, module_checksums)
         self._disk = disk
         self._host = host
         self._loop = loop
@@ -111,9 +108,10 @@ class OutcomeLog:
                 self.recorded_index = max(self.recorded_index, record.index)
         except OSError as error:
             self._warn_of_disk(error)
+        self._program_files.read()
         self._versions.refresh()
         if not all(map(self._versions.machines.machine_of, self._versions.mine.offers)):
-            self._module_checksums()  # now, before clients wait for it or a deploy replaces files
+            self._program_files.loaded()  # now, before clients wait or a deploy replaces files
         self._versions.set_comparing(is_under_dev() and snapshot_index < self.recorded_index)
 
     def skip_to(self, index: int) -> None:
@@ -172,7 +170,7 @@ class OutcomeLog:
         )
         is_strict = self._settings.on_divergence == "stop" or is_under_dev()
         only_warns = is_plain and not (is_edited or is_strict or versions.has_others)
-        if only_warns and (changed := self._find_changed_modules()):
+        if only_warns and (changed := self._program_files.changed()):
             text += f", and the code of {', '.join(changed[:NAMES_SHOWN])} has changed since"
             only_warns, is_edited = False, True
         if not (versions.may_accept or only_warns):
@@ -188,22 +186,6 @@ class OutcomeLog:
             )
         return True
 
-    def _find_changed_modules(self) -> list[str]:
-        """A handler may import a module at its first call, so we look again after any import."""
-        if self._changed_modules[0] != len(sys.modules):
-            changed = changed_modules(self._disk, self._modules_path, self._module_checksums())
-            self._changed_modules = len(sys.modules), changed
-        return self._changed_modules[1]
-
-    def _record_modules(self) -> None:
-        """Only after the replay, or a second start would find the refused code unchanged."""
-        if self._since > self.recorded_index or self._versions.may_accept:
-            try:
-                write_checksums(self._disk, self._modules_path, self._module_checksums())
-            except OSError as error:
-                self._warn_of_disk(error)
-            self._module_count = len(sys.modules)
-
     def export(self, first: int, last: int) -> bytes:
         """The outcomes of some applied entries, for an archive. Those without one are left out."""
         if self.unwritten:
@@ -217,8 +199,13 @@ class OutcomeLog:
 
     def write(self) -> None:
         """Write the new records, before the replies to their entries are sent."""
-        if self._outcome.has_handlers and len(sys.modules) != self._module_count:
-            self._record_modules()
+        # Only after the replay, or a second start would find the refused code unchanged.
+        is_replayed = self._since > self.recorded_index or self._versions.may_accept
+        if is_replayed and self._outcome.has_handlers:
+            try:
+                self._program_files.record()
+            except OSError as error:
+                self._warn_of_disk(error)
         if self._append() and not self._will_sync and self._settings.fsync != "never":
             self._will_sync = True
             self._loop.call_later(SYNC_SECONDS, self._sync)
