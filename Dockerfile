@@ -23,6 +23,7 @@ WORKDIR /data
 EXPOSE 5010 5011
 STOPSIGNAL SIGTERM
 # The same flags as `pyraft-fast`; without any, a cluster of one under the container's own address.
-# Flags or a file's path start a node in /data. Any other first word is a command, such as `status`.
-ENTRYPOINT ["sh", "-c", "case $1 in ''|-*|*[./]*) set -- --dir /data \"$@\";; esac; exec pyraft-fast \"$@\"", "sh"]
+# Flags or a file's path start a node, in /data unless they name another folder.
+# Any other first word is a command, such as `status`.
+ENTRYPOINT ["sh", "-c", "case $1 in ''|-*|*[./]*) set -- --default-dir /data \"$@\";; esac; exec pyraft-fast \"$@\"", "sh"]
 CMD ["-a", ":5010", "-i", "1"]

@@ -106,6 +106,8 @@ def run_node(argv: Sequence[str]) -> int:
         action="store_true",
         help="check the settings and the files that they name, without starting",
     )
+    # The image passes its volume here, since --dir would override the `dir` of a user's file.
+    parser.add_argument("--default-dir", dest="raft_default_folder", help=argparse.SUPPRESS)
     args = parse_default_args(parser, join_lists(_flag_file(argv)))
     if args.raft_check:
         from pyraft_fast._server.process.check import report

@@ -295,9 +295,12 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
 
     Raises ConfigError.
     """
+    default_folder = getattr(args, "raft_default_folder", None)
+    if default_folder and "folder" not in args.raft_given:
+        args.folder = default_folder
     file = None
     if args.raft_config is not None:
-        file = directives.read_configuration(args.raft_config, args.raft_given)
+        file = directives.read_configuration(args.raft_config, args.raft_given, default_folder)
         _put(args, file.values)
         if "loglevel" in file.values:
             args.raft_given = {**args.raft_given, "loglevel": args.loglevel}

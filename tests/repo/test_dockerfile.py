@@ -5,14 +5,17 @@ No container engine is needed.
 
 from __future__ import annotations
 
+import io
 import json
 import shlex
 import subprocess
-import sys
+from contextlib import redirect_stdout
 from pathlib import Path
 
 import pytest
 
+from pyraft_fast import cli
+from pyraft_fast._config.files.directives import read_configuration
 from tests import ROOT
 from tests.support.deployment import steps
 
@@ -44,20 +47,58 @@ def test_entrypoint_passes_commands_on_unchanged(words: list[str], tmp_path: Pat
 
 @pytest.mark.parametrize("words", [[], ["/redis.conf"], ["redis.conf", "-i", "a b"], ["-i", "2"]])
 def test_entrypoint_starts_nodes_in_the_volume(words: list[str], tmp_path: Path) -> None:
-    assert through_entrypoint(words, tmp_path) == ["--dir", "/data", *words]
+    assert through_entrypoint(words, tmp_path) == ["--default-dir", "/data", *words]
 
 
 def test_entrypoint_takes_the_same_flags_as_the_command(tmp_path: Path) -> None:
     words = through_entrypoint(json.loads(dict(steps())["CMD"]), tmp_path)
-    code = (
-        "import argparse, sys; from pyraft_fast import raft\n"
-        "args = raft.parse_default_args(argparse.ArgumentParser(), sys.argv[1:])\n"
-        "print(args.folder, args.addr.rpartition(':')[2])\n"
-    )
-    done = subprocess.run(
-        [sys.executable, "-c", code, *words], capture_output=True, text=True, cwd=ROOT
-    )
-    assert done.stdout == "/data 5010\n", done
+    assert str(tmp_path / "data") in check(words, tmp_path)
+
+
+def check(words: list[str], folder: Path) -> str:
+    """What `--check` says of an entry point's arguments, with /data moved into `folder`."""
+    moved = [str(folder / "data") if word == "/data" else word for word in words]
+    with redirect_stdout(io.StringIO()) as out:
+        assert cli.main([*moved, "--check"]) == 0
+    return out.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("line", "existing", "chosen", "warning"),
+    [
+        ("", "data/other", "data", ""),
+        ("dir ./", "data/raft_1_0000000001.log", "data", ""),
+        ("dir {}/volume", "data/other", "volume", ""),
+        ("dir {}/volume", "volume/raft_1_0000000001.log", "volume", ""),
+        ("dir {}/volume", "data/raft_1_0000000001.log", "data", "move them"),
+        ("dir {}/volume", "data/group-1/raft_1_0000000001.log", "data", "move them"),
+        ("dir /not-mounted/redis", "data/other", "data", "no volume is mounted"),
+    ],
+)
+def test_the_files_dir_is_used_unless_that_would_lose_data(
+    tmp_path: Path, line: str, existing: str, chosen: str, warning: str
+) -> None:
+    for name in ("data/group-1", "volume"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / existing).touch()
+    (file := tmp_path / "redis.conf").write_text(f"bind 127.0.0.1\n{line.format(tmp_path)}")
+    found = read_configuration(str(file), {}, str(tmp_path / "data"))
+    assert found.values["folder"] == str(tmp_path / chosen)
+    assert [warning in text for text in found.warnings] == [True] * bool(warning)
+
+
+def test_data_in_both_folders_need_a_flag(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for name in ("data", "volume"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "raft_1_0000000001.log").touch()
+    (file := tmp_path / "redis.conf").write_text(f"bind 127.0.0.1\ndir {tmp_path}/volume")
+    words = through_entrypoint([str(file)], tmp_path)
+    with pytest.raises(SystemExit):
+        check(words, tmp_path)
+    assert f"both {tmp_path}/volume and {tmp_path}/data" in capsys.readouterr().err
+    assert f"{tmp_path}/volume" in check([*words, "--dir", f"{tmp_path}/volume"], tmp_path)
 
 
 def test_another_container_with_the_same_volume_is_the_same_node() -> None:

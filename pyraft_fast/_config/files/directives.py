@@ -12,6 +12,7 @@ import re
 import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final
 
 from pyraft_fast._commands.acl.configured import has_user_lines
@@ -70,8 +71,13 @@ class Configuration:
         return next(found, default)
 
 
-def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
-    """Read a file. The values leave out those that `flags` override. Raises ConfigError."""
+def read_configuration(
+    file: str, flags: Mapping[str, Any], default_folder: str | None = None
+) -> Configuration:
+    """Read a file. The values leave out those that `flags` override. Raises ConfigError.
+
+    `default_folder` is the volume of the container image, if the node runs in that.
+    """
     found = Configuration(file)
     directives = read_directives(file)
     if not directives:  # perhaps its template has failed
@@ -97,6 +103,8 @@ def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
                 f"line {directive.line}: {directive.name} is unknown, and is ignored; it may "
                 "belong to a newer release of Redis or Valkey"
             )
+    if default_folder and "folder" not in flags:
+        folder = values["folder"] = _choose_volume(found, default_folder)
     if values.get("logfile"):
         folder = os.path.expanduser(flags.get("folder", folder))
         values["logfile"] = os.path.join(folder, os.path.expanduser(values["logfile"]))
@@ -119,6 +127,44 @@ def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
     _choose_address(found, flags)
     _name_ignored(found)
     return found
+
+
+def _choose_volume(found: Configuration, default: str) -> str:
+    """Choose between the file's `dir` and the image's volume. Raises ConfigError if both have data.
+
+    Images up to 0.9 ignored `dir`, so a node with such a file may have its data in `default`.
+    """
+    if "folder" not in found.values:
+        return default
+    named: str = os.path.abspath(os.path.join(default, found.values["folder"]))
+    if os.path.isdir(named) and os.path.isdir(default) and os.path.samefile(named, default):
+        return default
+
+    if _has_node_files(default):
+        if _has_node_files(named):
+            raise found.lines["folder"].error(
+                f"both {named} and {default} have a node's files; choose one with --dir. "
+                f"Images up to release 0.9 always used {default}"
+            )
+        found.warnings.append(
+            f"`dir {named}` is ignored, because the node's data are in {default}. Unless you have "
+            f"mounted a volume there, stop the node and move them to {named}, or they will be lost "
+            "with this container"
+        )
+        return default
+
+    # Debian's redis.conf names /var/lib/redis. If we created that, it would end with the container.
+    if not os.path.isdir(named) and not any(map(os.path.ismount, Path(named).parents[:-1])):
+        found.warnings.append(
+            f"`dir {named}` is ignored, because no volume is mounted there; the node uses {default}"
+        )
+        return default
+    return named
+
+
+def _has_node_files(folder: str) -> bool:
+    paths = [*Path(folder).glob("*"), *Path(folder).glob("group-*/*")]
+    return any(names.is_node_file(path.name) for path in paths)
 
 
 def _is_known(directive: Directive) -> bool:
