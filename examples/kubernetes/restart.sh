@@ -26,6 +26,38 @@ all_nodes_ready() {
   done
 }
 
+# The budget counts pods, but a majority is counted in voters. If five voters have only three pods,
+# all three are ready, and yet evicting one stops the cluster.
+#
+# This program prints the voters of a pod's largest group, or 0 if its nodes do not answer. Such a
+# pod must not stop us, since replacing it may be the cure.
+count_voters="
+import base64, itertools, json, pathlib, urllib.request
+file = pathlib.Path('/secrets/password')
+login = b'default:' + (file.read_bytes().strip() if file.exists() else b'')
+headers = {'Authorization': b'Basic ' + base64.b64encode(login)}
+voters = 0
+try:
+    for port in itertools.count(8080, 2):
+        request = urllib.request.Request(f'http://127.0.0.1:{port}/status.json', None, headers)
+        voters = max(voters, json.load(urllib.request.urlopen(request, timeout=5))['voters'])
+except Exception:
+    print(voters)
+"
+voters=0
+number=0
+while [ $number -lt "$replicas" ]; do
+  count=$(kubectl "$@" exec $name-$number -- python -c "$count_voters" 2>/dev/null) || count=0
+  [ "$count" -le "$voters" ] || voters=$count
+  number=$((number + 1))
+done
+if [ "$voters" -gt "$replicas" ]; then
+  echo "the cluster has $voters voters but only $replicas pods, so a restart could stop it." \
+    "Set replicas to $voters and apply it, or remove the missing nodes with del_node" >&2
+  exit 1
+fi
+[ "$voters" -gt 0 ] || echo "warning: no node told us its voters, so only pods are counted" >&2
+
 said=
 while :; do
   old=$(kubectl "$@" get pods -l "$pods,controller-revision-hash!=$revision" \

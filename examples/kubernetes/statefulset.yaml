@@ -5,7 +5,7 @@ metadata:
   labels: {app.kubernetes.io/name: pyraft-fast}
 spec:
   serviceName: pyraft-fast-nodes
-  replicas: 3
+  replicas: 3 # scale here, because `kubectl apply` undoes `kubectl scale`
   podManagementPolicy: Parallel # none is ready before a majority is there
   # A rolling update ignores the disruption budget. With Parallel, it deletes a second pod while
   # another one is down, which costs the majority. So restart.sh replaces the pods instead.

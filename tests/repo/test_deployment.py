@@ -52,6 +52,35 @@ def test_the_unit_restarts_a_node_that_sighup_has_stopped() -> None:
     assert unit()["Restart"] == ["always"]  # the node exits with status 0
 
 
+def test_the_unit_outlasts_a_busy_port_and_a_killed_snapshot() -> None:
+    assert unit()["StartLimitIntervalSec"] == ["0"]
+    assert unit()["OOMPolicy"] == ["continue"]
+
+
+KUBECTL = """#!/bin/sh
+case $* in
+  "exec pyraft-fast-1"*) echo $VOTERS ;;
+  exec*) exit 1 ;;
+  *spec.replicas*) echo 3 ;;
+  *readyReplicas*) echo 3 3 ;;
+  "get pods"*) [ -e evicted ] || echo pyraft-fast-0 ;;
+  create*) cat >evicted ;;
+esac
+"""
+
+
+@pytest.mark.parametrize(("voters", "evicts"), [(3, True), (5, False), (0, True)])
+def test_no_pod_is_evicted_while_voters_lack_pods(
+    tmp_path: Path, voters: int, evicts: bool
+) -> None:
+    for name, text in {"kubectl": KUBECTL, "sleep": "#!/bin/sh\n"}.items():
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+    env = {"PATH": f"{tmp_path}:/bin", "VOTERS": str(voters)}
+    done = subprocess.run(["sh", ROOT / "examples/kubernetes/restart.sh"], cwd=tmp_path, env=env)
+    assert (done.returncode == 0) == (tmp_path / "evicted").exists() == evicts
+
+
 def test_pods_are_replaced_only_by_eviction_and_have_room_for_snapshots() -> None:
     spec = yaml.safe_load((ROOT / "examples/kubernetes/statefulset.yaml").read_text())["spec"]
     assert spec["updateStrategy"] == {"type": "OnDelete"}
