@@ -31,6 +31,19 @@ from pyraft_fast._platform import IS_LINUX, has_default_policy, set_batch
 from pyraft_fast._storage.lock import HeldLock
 
 GC_THRESHOLDS: Final = (100_000, 20, 100)  # collect rarely: little here forms cycles
+GC_SECONDS: Final = 5.0
+
+
+async def collect_garbage() -> None:
+    """Collect by the clock too, because Python's thresholds count objects and not bytes.
+
+    A TLS connection that has ended can leave a cycle of a few objects with large buffers. While a
+    peer is down we dial every second, and would grow by 11 MB a minute. A collection is quick,
+    since the objects from startup are frozen.
+    """
+    while True:
+        await asyncio.sleep(GC_SECONDS)
+        gc.collect()
 
 
 class ConsensusProcess:
@@ -53,6 +66,7 @@ class ConsensusProcess:
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
+        self._spawn(collect_garbage())
         await watch_parent(self._parent_pid)
         self._parent.orphaned()
 
