@@ -23,18 +23,18 @@ cdef extern from "arenas.h":
     __attribute__((no_sanitize_address)) static __typeof__(pool_block_bytes) pool_block_bytes;
     #endif
     """
-    ctypedef struct usage:
-        size_t used_bytes
-        size_t free_bytes
     bint arenas_watch()
-    usage arenas_usage(size_t most)
+    size_t arenas_usage(size_t most)
     bint arenas_release(size_t most)
 
 
 cdef extern from "heap_usage.h":
     bint heap_watch()
     size_t heap_used_bytes()
-    usage heap_usage()
+
+
+cdef extern from "sampled_usage.h":
+    size_t sampled_bytes()
 
 
 cdef extern from "dict_layout.h":
@@ -55,28 +55,21 @@ cdef enum:
 
 dict_layout_check()
 cdef bint _is_counted = arenas_watch() and heap_watch()
+knows_allocators = _is_counted
 
 
 def allocated_bytes():
-    """The memory in use according to the allocators, or None if they cannot tell."""
+    """The memory in use. Only differences between two calls are meaningful."""
     if not _is_counted:
-        return None
-    return arenas_usage(POOLS_SAMPLED).used_bytes + heap_used_bytes()
-
-
-def free_bytes():
-    """The memory that the allocators keep for reuse, as far as they can tell."""
-    return arenas_usage(POOLS_SAMPLED).free_bytes + heap_usage().free_bytes
+        return sampled_bytes()
+    return arenas_usage(POOLS_SAMPLED) + heap_used_bytes()
 
 
 def release(size_t pools_max, /):
     """Return free memory to the system. Returns False if there is more for another call."""
     if not arenas_release(pools_max):
         return False
-    # malloc still counts trimmed pages as free. Without `allocated_bytes`, callers subtract that
-    # figure from resident memory, and would subtract those pages twice.
-    if _is_counted:
-        give_back_memory()
+    give_back_memory()
     return True
 
 

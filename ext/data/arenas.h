@@ -120,22 +120,15 @@ static pool_head *pool_at(size_t at) {
     return address + POOL_BYTES <= arena + ARENA_BYTES && pool_is_sound(pool) ? pool : NULL;
 }
 
-typedef struct {
-    size_t used_bytes, free_bytes;
-} usage;
-
-/* Estimate the usage of the noted arenas from about `most` pools. */
-static usage arenas_usage(size_t most) {
-    usage sum = {0, 0};
-    size_t total, step, at;
+/* Estimate the bytes in use in the noted arenas from about `most` pools. */
+static size_t arenas_usage(size_t most) {
+    size_t sum = 0, total, step, at;
     arenas_take();
     total = arenas_count * POOLS_EACH;
     step = (total / most + 1) | 1; /* odd, so that every position in an arena is sampled */
     for (at = arenas_turn++ % step; at < total; at += step) {
         const pool_head *pool = pool_at(at);
-        size_t used = pool ? pool->count * pool_block_bytes(pool) : 0;
-        sum.used_bytes += step * used;
-        sum.free_bytes += pool ? step * (POOL_BYTES - POOL_HEAD_BYTES - used) : 0;
+        if (pool != NULL) sum += step * pool->count * pool_block_bytes(pool);
     }
     arenas_give();
     return sum;

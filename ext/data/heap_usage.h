@@ -20,26 +20,21 @@ typedef struct {
 static PyMemAllocatorEx heap_below;
 static size_t heap_counted_bytes;
 
-/* Ask malloc, which may be slow. Unknown figures are 0. */
-static usage heap_usage(void) {
-    usage sum = {0, 0};
+/* Ask malloc for the bytes in use, which may be slow. Returns 0 if it cannot tell. */
+static size_t heap_usage(void) {
 #ifdef __GLIBC__
     heap_info (*read_info)(void);
     *(void **) &read_info = dlsym(RTLD_DEFAULT, "mallinfo2");
     if (read_info != NULL) {
         heap_info info = read_info();
-        return (usage) {info.used_bytes + info.mapped_bytes, info.free_bytes};
+        return info.used_bytes + info.mapped_bytes;
     }
-#pragma GCC diagnostic push
-#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
-    sum.free_bytes = (unsigned int) mallinfo().fordblks;
-#pragma GCC diagnostic pop
 #endif
-    return sum;
+    return 0;
 }
 
 static size_t heap_used_bytes(void) {
-    if (heap_below.malloc == NULL) return heap_usage().used_bytes;
+    if (heap_below.malloc == NULL) return heap_usage();
     return __atomic_load_n(&heap_counted_bytes, __ATOMIC_RELAXED);
 }
 
@@ -77,9 +72,9 @@ static void heap_free(void *context, void *block) {
 
 /* Whether `heap_usage` sees Python's allocations. With another malloc preloaded it may not. */
 static int heap_is_counted(void) {
-    size_t size = 64 * ARENA_BYTES, before = heap_usage().used_bytes;
+    size_t size = 64 * ARENA_BYTES, before = heap_usage();
     void *block = PyMem_RawMalloc(size); /* never touched, so it takes no memory */
-    int is_counted = heap_usage().used_bytes >= before + size / 2;
+    int is_counted = heap_usage() >= before + size / 2;
     PyMem_RawFree(block);
     return is_counted;
 }
@@ -102,7 +97,7 @@ static int heap_watch(void) {
     PyMem_GetAllocator(PYMEM_DOMAIN_RAW, &current);
     /* Python's own hooks have a context. Without one, its blocks are exactly those of malloc. */
     if (current.ctx == NULL && heap_is_pythons((void *) current.malloc)) {
-        heap_counted_bytes = heap_usage().used_bytes;
+        heap_counted_bytes = heap_usage();
         heap_below = current;
         PyMem_SetAllocator(PYMEM_DOMAIN_RAW, &ours);
     }

@@ -149,14 +149,21 @@ static inline const void *dict_table_id(PyObject *dict) {
     return ((PyDictObject *) dict)->ma_keys;
 }
 
-/* How many places there are, gaps included. */
+/* How many places there are, gaps included. The public API cannot see gaps after the last key. */
 static inline Py_ssize_t dict_places(PyObject *dict) {
-    Py_ssize_t place = 0;
+    Py_ssize_t places = PyDict_Size(dict), step = 1;
+    int has_overshot = 0;
 #if PRIVATE_LAYOUTS
     if (dict_is_whole(dict)) return dict_table_of(dict)->nentries;
 #endif
-    while (PyDict_Next(dict, &place, NULL, NULL)) continue;
-    return place;
+    /* Every page of a scan asks this, so we find the last key by exponential search. */
+    while (step > 0) {
+        Py_ssize_t next = places + step - 1;
+        if (PyDict_Next(dict, &next, NULL, NULL)) places = next;
+        else has_overshot = 1;
+        step = has_overshot ? step / 2 : step * 2;
+    }
+    return places;
 }
 
 /* The key at a place, borrowed; NULL for a gap and where there is no such place. */

@@ -11,10 +11,8 @@ import pytest
 import redis
 
 from pyraft_fast._limits import MIB
-from pyraft_fast._native._memory import allocated_bytes
+from pyraft_fast._native._memory import knows_allocators
 from tests.e2e.cluster import cluster, eventually
-
-pytestmark = pytest.mark.skipif(allocated_bytes() is None, reason="the allocators report nothing")
 
 
 @pytest.fixture
@@ -50,6 +48,7 @@ def test_closed_connections_free_their_memory_at_once(client: Any) -> None:
     eventually(lambda: client.info()["used_memory"] < before + MIB)
 
 
+@pytest.mark.skipif(not knows_allocators, reason="other allocators keep free memory")
 @pytest.mark.parametrize("value_bytes", [400, 4000], ids=["pools", "malloc"])
 def test_deleted_data_go_back_to_the_system(client: Any, value_bytes: int) -> None:
     value = "v" * value_bytes

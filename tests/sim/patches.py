@@ -87,7 +87,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield recovery, "Wal", checks.CheckedWal
     yield shard, "Applier", checks.CheckedApplier
     # The real process's memory says nothing about a simulated node, and is slow to measure.
-    yield footprint, "process_bytes", lambda: 0
+    yield footprint, "allocated_bytes", lambda: 0
     yield footprint, "resident_bytes", lambda: (0, 0)
     yield footprint, "time", SimpleNamespace(thread_time=float)
     if "unexpected exception" in shape.features and not IS_COMPILED:

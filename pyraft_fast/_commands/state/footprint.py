@@ -13,7 +13,7 @@ from typing import Final
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import MIB
-from pyraft_fast._native._memory import allocated_bytes, free_bytes, release
+from pyraft_fast._native._memory import allocated_bytes, release
 
 USED_BYTES_MIN: Final = 64 * 1024  # never 0, so that `maxmemory 1` refuses writes as in Redis
 SLACK_BYTES_MIN: Final = 8 * MIB  # less free memory than this is not worth returning,
@@ -33,12 +33,6 @@ def resident_bytes() -> tuple[int, int]:
     return resident * page, (resident - shared) * page
 
 
-def process_bytes() -> int:
-    """The memory in use in this process. Only differences between two calls are meaningful."""
-    allocated = allocated_bytes()
-    return resident_bytes()[1] - free_bytes() if allocated is None else allocated
-
-
 def table_bytes(store: Store) -> tuple[int, int]:
     """The sizes of a database's tables of keys and of deadlines, without their contents."""
     return store.data.__sizeof__(), store.deadlines.__sizeof__()
@@ -48,7 +42,7 @@ class Footprint:
     """The memory that a node has taken since it started. Create it before any data are loaded."""
 
     def __init__(self, store: Store, measure: Callable[[], int] | None = None) -> None:
-        self._store, self._measure = store, measure or process_bytes
+        self._store, self._measure = store, measure or allocated_bytes
         self._baseline_bytes = self._measure()
         self._startup_bytes, private_bytes = resident_bytes()
         self._peak_bytes = 0

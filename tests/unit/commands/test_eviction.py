@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import platform
 import random
-import subprocess
-import sys
 from collections import Counter
 from typing import Any
 
@@ -14,7 +11,7 @@ import pytest
 from pyraft_fast._commands.data.eviction import Policy, do_evict
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import POLICIES
-from pyraft_fast._native._memory import Rng, UsageHandler, Uses, free_bytes, sample
+from pyraft_fast._native._memory import Rng, UsageHandler, Uses, sample
 from pyraft_fast.errors import CommandError
 from tests.unit.commands.fake_node import FakeNode
 
@@ -166,32 +163,6 @@ def test_uses_never_change_what_a_command_answers(node) -> None:
     for _ in range(1000):  # what lies behind the only word is no key
         assert UsageHandler(lambda *_: 2, uses, None)(node, ["queue.waiting"]) == 2
     assert UsageHandler(answer, uses, lambda words: words[9])(node, ["get"]) == 1
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 15), reason="its arenas are not read; see install.md")
-def test_memory_is_free_when_keys_have_gone_though_the_process_holds_it() -> None:
-    values = {at: "x" * 200 + str(at) for at in range(100_000)}
-    before = free_bytes()
-    for at in range(0, 100_000, 2):
-        del values[at]
-    assert 0.7 < (free_bytes() - before) / (50_000 * 256) < 1.5
-
-
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="others do not say what is free")
-def test_more_than_4_gb_may_be_free() -> None:
-    """A 32-bit count would overflow, and a large node that had evicted a lot would seem full."""
-    program = """if True:
-        import ctypes
-        from pyraft_fast._native._memory import free_bytes
-        heap = ctypes.CDLL(None)
-        heap.malloc.restype, heap.free.argtypes = ctypes.c_void_p, [ctypes.c_void_p]
-        blocks = [heap.malloc(100_000) for _ in range(45_000)]  # of each one page is touched
-        for block in blocks[:-1]:
-            heap.free(block)
-        print(free_bytes())
-    """
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert int(done.stdout) > 4_400_000_000, done.stderr
 
 
 def test_a_script_uses_the_keys_that_it_does_not_declare(node) -> None:

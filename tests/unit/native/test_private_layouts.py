@@ -43,7 +43,7 @@ from pyraft_fast._commands.state.agreement import Agreement
 from tests.unit.commands.fake_node import FakeNode
 
 assert not (_ahead.layout_holds or _keyspace.layout_holds or _elements.layouts_hold)
-assert _memory.allocated_bytes() is None and _memory.release(1)
+assert not _memory.knows_allocators and _memory.release(1)
 node, words = FakeNode(), [str(at) for at in range(700)]
 node.store.agree(Agreement(level=3))
 for word in words:
@@ -61,6 +61,25 @@ for size in (0, 701):
 assert node.run("lrange", "list", "1", "-2") == words[1:-1]
 node.clock_ms += 5
 assert node.run("dbsize") == 2
+"""
+SCAN_PROGRAM = """
+import time, timeit
+from pyraft_fast._native._elements import HashOrder
+from pyraft_fast._native._memory import Rng, sample
+
+for gaps in range(70):  # the last key is found behind any number of gaps
+    keys = dict.fromkeys(map(str, range(100)))
+    for number in range(gaps):
+        del keys[str(number)]
+    assert set(sample(keys, 5000, Rng(1))) == set(keys)
+
+def seconds_per_page(size):
+    keys, order = dict.fromkeys(map(str, range(size))), HashOrder()
+    del keys["1"]
+    order.read(keys, size)
+    return min(timeit.repeat(lambda: order.read(keys, 1), timer=time.thread_time, number=100))
+
+assert seconds_per_page(200_000) < 20 * seconds_per_page(1000)
 """
 
 
@@ -85,3 +104,8 @@ def test_a_different_layout_is_noticed(tmp_path: Path, case: str) -> None:
 def test_commands_work_through_the_public_api_alone() -> None:
     env = {**os.environ, "PYRAFT_FAST_PLAIN": "1"}
     subprocess.run([sys.executable, "-c", PLAIN_PROGRAM], cwd=ROOT, env=env, check=True)
+
+
+def test_a_page_of_a_scan_does_not_walk_the_whole_table() -> None:
+    env = {**os.environ, "PYRAFT_FAST_PLAIN": "1"}
+    subprocess.run([sys.executable, "-c", SCAN_PROGRAM], cwd=ROOT, env=env, check=True)
