@@ -30,7 +30,7 @@ are:
 - values_unstorable: where handlers have left values that make snapshots fail, as text.
 - Scripts: scripts_stopped (the names of those that a limit has stopped after they had written).
 - Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
-  and versions_needed; see `_server.upgrades.versions`.
+  and versions_needed; see `_server.upgrades.versions`. The members' kinds of CPU are in processors.
 - machines: dicts with the name, version and items of each typed machine.
 - timers: dicts with the counts of each field of timers; see `MachineVersions.timer_counts`.
 - clock_off_ms: how far this host's clock is ahead of the cluster's.
@@ -421,6 +421,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
         "commands_refused",
         "commands_suspended",
         "versions_needed",
+        "processors",
         "scripts_stopped",
     ):
         lines.append((f"raft_{name}", ",".join(info.get(name, []))))

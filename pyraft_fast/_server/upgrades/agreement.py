@@ -39,6 +39,7 @@ class Program(NamedTuple):
     `memory` says how full it is, and `machines` which classes it has for its typed machines.
     `unheard` are the members whose programs it does not know, and which should reply at once.
     `started_ms` is when it started, by its own clock, or 0 if unknown. It shows a restart.
+    `processor` is its kind of processor, such as "x86_64". Releases up to 0.9 leave it empty.
     """
 
     level: int
@@ -48,6 +49,7 @@ class Program(NamedTuple):
     machines: NodeOffers = MappingProxyType({})
     unheard: tuple[str, ...] = ()
     started_ms: int = 0
+    processor: str = ""
 
 
 class _Class(Struct, array_like=True):
@@ -73,6 +75,7 @@ class _Body(Struct, array_like=True):
     sources: tuple[int, ...] = ()
     named_sources: tuple[int, ...] = ()
     started_ms: int = 0
+    processor: str = ""
 
 
 def encode(program: Program) -> bytes:
@@ -91,10 +94,11 @@ def encode(program: Program) -> bytes:
     sources = [meaning.source for offer in program.offers.values() for meaning in offer]
     named = [meaning.named_source for offer in program.offers.values() for meaning in offer]
     optional: list[list[Any]] = [[*program.unheard], layouts, sources, named]
-    if program.started_ms:
+    if program.started_ms or program.processor:
         # A list of zeros means the same as an empty one, and may not fit into the note.
         lists = [values if any(values) else [] for values in optional]
-        return packb([PROGRAM_NOTE, NOTE_VERSION, *fields, *lists, program.started_ms])
+        fields += [*lists, program.started_ms, program.processor]
+        return packb([PROGRAM_NOTE, NOTE_VERSION, *fields])
     while optional and not any(optional[-1]):
         optional.pop()
     return packb([PROGRAM_NOTE, NOTE_VERSION, *fields, *optional])
@@ -121,7 +125,14 @@ def decode(note: bytes) -> Program | None:
     }
     memory = MemoryStatus(body.is_full, body.permille)
     return Program(
-        body.level, offers, body.shift_ms, memory, machines, body.unheard, body.started_ms
+        body.level,
+        offers,
+        body.shift_ms,
+        memory,
+        machines,
+        body.unheard,
+        body.started_ms,
+        body.processor,
     )
 
 

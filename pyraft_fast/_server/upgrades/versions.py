@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -89,6 +90,7 @@ logger = get_logger(__name__)
 AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
 NAMES_SHOWN: Final = 10
 NOTE_SPARE_BYTES: Final = 4096  # for all in a node's note but its commands
+PROCESSOR: Final = os.uname().machine.replace("arm64", "aarch64")  # macOS has another name for it
 
 
 @dataclass(slots=True)
@@ -350,7 +352,8 @@ class Versions:
     def announce(self) -> None:
         """Announce this node's program, clock and memory use."""
         if self.peers.members:
-            program = self.owner.describe(self.mine)._replace(unheard=self._unheard())
+            program = self.owner.describe(self.mine)
+            program = program._replace(unheard=self._unheard(), processor=PROCESSOR)
             self.owner.send_note("", encode(program))
         self.rollout.share(self.mine.machines, self.is_current, again=True)
 
@@ -383,6 +386,12 @@ class Versions:
             return False
         before = self.peers.program_of(nid)
         self.peers.receive(nid, program)
+        if program.processor not in ("", PROCESSOR):
+            self._warn(
+                f"node {nid} runs on {program.processor}, and this node on {PROCESSOR}. Scripts "
+                "and handlers may compute different numbers on them, and are then suspended; "
+                "move all nodes to one kind of processor"
+            )
         if before.memory.is_full != program.memory.is_full:
             self.owner.peer_memory_changed()
         has_other_classes = before.machines != program.machines
@@ -700,6 +709,7 @@ class Versions:
 
     def info(self) -> dict[str, object]:
         """The fields for INFO."""
+        processors = {self.peers.program_of(nid).processor for nid in self.peers.members}
         agreement = self.host.store.agreement
         refused = [
             name for name, meaning in agreement.commands.items() if not isinstance(meaning, Meaning)
@@ -709,6 +719,7 @@ class Versions:
             "level_known": LEVEL,
             "machines": summaries(self.host),
             **self.machines.standing(),
+            "processors": sorted({PROCESSOR, *processors} - {""}),
             "commands_refused": refused[:NAMES_SHOWN],
             "versions_needed": [f"{key}/{self.used[key]}" for key in sorted(self.used)],
         }

@@ -42,6 +42,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
 UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"
+MIXED_PROCESSORS: Final = "scripts may give different results, because the nodes' processors differ"
 UNSAVED: Final = (
     "could not write its last snapshot, so its Raft log cannot shrink; fix the cause that it has "
     "logged, and send it BGSAVE"
@@ -225,7 +226,10 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
         for counts in _listed(info, "raft_timers")
     }
     problems += [problem for timer in timers.values() for problem in _timer_problems(timer)]
-    status["problems"] = [*dict.fromkeys([*status["problems"], *problems])]
+    # A mix leaves the cluster healthy, or else a move from host to host could not wait for health.
+    kinds = [info.get("raft_processors", "") for info in infos.values()]
+    warnings = [f"{MIXED_PROCESSORS}: {listed}" for listed in kinds if "," in listed]
+    status["problems"] = [*dict.fromkeys([*status["problems"], *problems, *warnings])]
     is_loading = {info.get("raft_replaying") for info in infos.values()} == {"1"}
     # A member that is ready may be out of our reach.
     is_loading = is_loading and all(member["state"] != "ready" for member in status["members"])

@@ -193,6 +193,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
         ({}, {"raft_last_snapshot_failed": "1"}, "degraded", "b:1 could not write its last snap"),
         ({}, {"raft_unready": "why"}, "degraded", "b:1 is not ready: why"),
         (*[{"raft_unready": "why", "raft_replaying": "1"}] * 2, "unavailable", "not ready: why"),
+        ({}, {"raft_processors": "aarch64,x86_64"}, "healthy", "differ: aarch64,x86_64"),
         ({}, timers(0, 0, 0), "healthy", ""),
         ({}, timers(2, 0, 0), "degraded", "2 timers are failing; see RAFT.TIMERS a.b FAILING"),
         ({}, timers(0, 1, 0), "degraded", "1 timer is held; see RAFT.TIMERS a.b HELD"),
