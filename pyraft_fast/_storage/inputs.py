@@ -10,7 +10,7 @@ import tempfile
 import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from typing import IO, Any, Final
+from typing import IO, Any, BinaryIO, Final
 
 from pyraft_fast._limits import MIB
 from pyraft_fast._platform import DESCRIPTORS
@@ -30,10 +30,22 @@ def redacted(argument: str) -> str:
     return re.sub(r"(?s).*@(?=.*:\d)|.*:.*@", "***@", argument)
 
 
+def open_at_start(path: str) -> BinaryIO:
+    """Open a path that may come from `unpacked`.
+
+    On macOS, opening /dev/fd/N duplicates the descriptor, so the offset is where the last reader
+    left it. For the same reason, only one reader may use such a path at a time.
+    """
+    file = open(path, "rb")  # noqa: SIM115
+    if file.seekable():
+        file.seek(0)
+    return file
+
+
 def read_top(path: str) -> bytes:
-    """Return enough of a file's start to tell its format."""
+    """Return enough of a file's start to tell its format, without disturbing other readers."""
     with open(path, "rb") as file:
-        return file.read(TOP_BYTES)
+        return os.pread(file.fileno(), TOP_BYTES, 0)
 
 
 def starts_as_text(top: bytes, starts: bytes | tuple[bytes, ...]) -> bool:
@@ -47,7 +59,7 @@ def unpacked(name: str) -> Iterator[str]:
 
     The content stays the same even if a server replaces the file meanwhile. Pipes and gzipped files
     are copied to an anonymous temporary file. Raises StorageError, and puts `name` in place of the
-    path in those that the block raises.
+    path in those that the block raises. Read the path with `open_at_start` or `os.pread`.
     """
     is_stdin = name == STDIN
     if is_stdin and os.isatty(0):

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple, TextIO
 from pyraft_fast._limits import LEGACY_BYTES_MAX
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import failing
+from pyraft_fast._storage.inputs import open_at_start
 from pyraft_fast.errors import StorageError
 
 META_KEY = "_META_"
@@ -44,7 +45,7 @@ def read(path: str) -> LegacySnapshot:
         size = os.path.getsize(path)
         if size > LEGACY_BYTES_MAX:
             raise StorageError(f"{path} has {size} bytes, more than the {LEGACY_BYTES_MAX} allowed")
-        with open(path, "rb") as file:
+        with open_at_start(path) as file:
             data = file.read(LEGACY_BYTES_MAX + 1)
     try:
         return parse(data.decode("utf-8", "surrogateescape"))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import _socket
 import contextlib
+import errno
 import os
 import socket
 import struct
@@ -35,8 +36,16 @@ def listen(folder: str, name: str) -> socket.socket:
     remove(folder, name)
     with contextlib.ExitStack() as undo, short_path(folder, name) as path:
         listener = undo.enter_context(socket.socket(socket.AF_UNIX))
+        with contextlib.suppress(OSError):  # only Linux takes the file's mode from the socket
+            os.fchmod(listener.fileno(), 0o600)
         listener.bind(path)
-        os.chmod(path, 0o600)  # nobody can connect before `listen`
+        try:
+            os.chmod(path, 0o600)  # nobody can connect before `listen`
+        except OSError as error:
+            # A folder that Docker shares with a Mac refuses this for sockets. We can do without it,
+            # because the owner also checks the user of every connection.
+            if error.errno not in (errno.EINVAL, errno.ENOTSUP):
+                raise
         listener.listen(CLIENT_BACKLOG)
         undo.pop_all()
     return listener

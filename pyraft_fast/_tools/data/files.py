@@ -23,7 +23,7 @@ from pyraft_fast._rdb.payload import dump_libraries
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._server.sharding.backups import refuse_part
 from pyraft_fast._storage import snapshot
-from pyraft_fast._storage.inputs import TOP_BYTES, read_top, starts_as_text, unpacked
+from pyraft_fast._storage.inputs import TOP_BYTES, open_at_start, read_top, starts_as_text, unpacked
 from pyraft_fast._tools.data import aof
 from pyraft_fast._tools.data.scratch import Scratch
 from pyraft_fast._tools.data.target import ImportTarget
@@ -87,7 +87,7 @@ def _counted(items: Iterable[Any], total: int, show: Show) -> Iterator[Any]:
 
 
 def _copy_rdb(name: str, path: str, target: ImportTarget, show: Show, warn: Warn) -> None:
-    with open(path, "rb") as file:
+    with open_at_start(path) as file:
         entries = _read_rdb(name, file, "checking", show)
         databases = {entry.database for entry in entries if isinstance(entry, Key)}
         tail = file.read(TOP_BYTES)
@@ -125,7 +125,7 @@ def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: War
     scratch = Scratch()
     for number, (name, path) in enumerate(files.items(), 1):
         size, scratch.database = os.path.getsize(path), 0
-        with open(path, "rb") as file:
+        with open_at_start(path) as file:
             if read_top(path).startswith(NAMES):
                 for entry in _read_rdb(name, file, "loading", show):
                     scratch.load(entry)
