@@ -9,6 +9,7 @@ PORT ?= 5010
 DIR ?= data
 ARGS ?=
 BIN = $(VENV)/bin
+CORES = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 # setup.py compiles some modules of these packages, and inlines their constants and those of
 # _limits.py.
 PACKAGES = _calling _commands _commands/* _consensus _consensus/* _ipc _legacy/machines _native _raft _rdb _server _server/* _storage machines/* machines/*/* protocol
@@ -37,7 +38,7 @@ release: docs
 
 ## Every check, and all tests but the long ones. Files run side by side: WORKERS=1 for one after another,
 ## ARGS="-n 0 --pdb" to look into a failure.
-WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 8 ? cores + 1 : 8)))
+WORKERS ?= $(shell cores=$(CORES); echo $$((cores < 8 ? cores + 1 : 8)))
 test: $(VENV)/.ready-test
 	@$(MAKE) --no-print-directory -j2 pytest check-quietly
 
@@ -77,7 +78,9 @@ test-long:
 # Extensions are built in place, so another kind of build needs a copy of the tree.
 define copy-tree
 rm -rf $(1) && mkdir -p $(1)
-git ls-files -zco --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C $(1)
+git ls-files -zco --exclude-standard \
+    | xargs -0 sh -c 'for file; do [ ! -e "$$file" ] || printf "%s\0" "$$file"; done' sh \
+    | tar -cf - --null -T - | tar -xf - -C $(1)
 endef
 
 ## `make test` without the calls that only Linux has, built with clang.
@@ -120,7 +123,8 @@ docs: $(VENV)/.ready-test
 check: $(VENV)/.ready-test docs
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
-	$(BIN)/mypy
+	$(BIN)/mypy --platform linux
+	$(BIN)/mypy --platform darwin --no-warn-unreachable --cache-dir .mypy_cache/darwin
 	$(BIN)/python -m mypy.stubtest --mypy-config-file ext/mypyc.ini $(patsubst %.pyx,pyraft_fast._native.%,$(notdir $(wildcard ext/*/*.pyx)))
 
 fix: $(VENV)/.ready-test
@@ -174,6 +178,6 @@ fuzz: $(VENV)/.ready-test
 
 ## SEEDS simulated clusters, faults first, then healing: make soak SEEDS=5000 ARGS="--first 1"
 SEEDS ?= 5000
-JOBS ?= $(shell nproc)
+JOBS ?= $(CORES)
 soak: $(VENV)/.ready-test
 	$(BIN)/python -m tests.sim --seeds $(SEEDS) --jobs $(JOBS) $(ARGS)

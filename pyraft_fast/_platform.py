@@ -2,6 +2,8 @@
 
 The build decides which ones run; see ext/platform/platform.h. Other modules may read files in /proc
 only if they can do without them.
+
+The checks of `sys.platform` beside `IS_LINUX` are for mypy, which also reads this code as on macOS.
 """
 
 from __future__ import annotations
@@ -69,26 +71,30 @@ else:
         return struct.unpack_from("iI", ucred)
 
 
-sync_data: Final = os.fdatasync if IS_LINUX else sync_file
+if sys.platform == "linux" and IS_LINUX:
+    sync_data = os.fdatasync
+else:
+    sync_data = sync_file
 
 
 def open_uncached(path: str) -> int:
     """Open a file for direct writes. Raises OSError, also if they are not supported."""
-    if not IS_LINUX:
-        raise OSError(errno.EOPNOTSUPP, "direct I/O needs Linux")
-    return os.open(path, os.O_WRONLY | os.O_DIRECT | os.O_CLOEXEC)
+    if sys.platform == "linux" and IS_LINUX:
+        return os.open(path, os.O_WRONLY | os.O_DIRECT | os.O_CLOEXEC)
+    raise OSError(errno.EOPNOTSUPP, "direct I/O needs Linux")
 
 
 def allocate(fd: int, size_bytes: int) -> None:
     """Reserve a file's blocks without writing them. Raises OSError, also if it is unsupported."""
-    if not IS_LINUX:
+    if sys.platform == "linux" and IS_LINUX:
+        os.posix_fallocate(fd, 0, size_bytes)
+    else:
         raise OSError(errno.EOPNOTSUPP, "reserving blocks needs Linux")
-    os.posix_fallocate(fd, 0, size_bytes)
 
 
 def limit_send_queue(sock: socket.socket, unacknowledged_ms: int, unsent_bytes: int) -> None:
     """Close `sock` when its data go unacknowledged that long, and keep its kernel queue short."""
-    if IS_LINUX:
+    if sys.platform == "linux" and IS_LINUX:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, unacknowledged_ms)
         sock.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, unsent_bytes)
     else:
@@ -97,7 +103,7 @@ def limit_send_queue(sock: socket.socket, unacknowledged_ms: int, unsent_bytes: 
 
 def cork(sock: socket.socket) -> None:
     """Hold back a partial packet until `sock` is closed, if the system can."""
-    if IS_LINUX:
+    if sys.platform == "linux" and IS_LINUX:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
 
 
@@ -105,7 +111,7 @@ def cork(sock: socket.socket) -> None:
 def short_path(folder: str, name: str) -> Iterator[str]:
     """A path to a Unix socket that is short enough, however long the folder's is."""
     with contextlib.ExitStack() as undo:
-        if IS_LINUX:
+        if sys.platform == "linux" and IS_LINUX:
             undo.callback(os.close, fd := os.open(folder, os.O_PATH | os.O_DIRECTORY))
             link = f"{DESCRIPTORS}/{fd}"
         else:
@@ -116,10 +122,10 @@ def short_path(folder: str, name: str) -> Iterator[str]:
 
 def has_default_policy() -> bool:
     """Whether the scheduling policy is ours to change. One that the user chose is left alone."""
-    try:
-        return IS_LINUX and os.sched_getscheduler(0) == os.SCHED_OTHER
-    except OSError:
-        return False
+    if sys.platform == "linux" and IS_LINUX:
+        with contextlib.suppress(OSError):
+            return os.sched_getscheduler(0) == os.SCHED_OTHER
+    return False
 
 
 def set_batch(is_batch: bool) -> None:
@@ -127,6 +133,8 @@ def set_batch(is_batch: bool) -> None:
 
     This applies to all its threads, and those started later inherit it. Ask `has_default_policy`.
     """
+    if sys.platform != "linux":
+        return
     policy = os.SCHED_BATCH if is_batch else os.SCHED_OTHER
     try:
         threads = [int(name) for name in os.listdir("/proc/self/task")]
@@ -185,14 +193,14 @@ def is_running(pid: int) -> bool:
 
 def has_exited(process: subprocess.Popen[bytes]) -> bool:
     """Whether a child has exited. On Linux, its pid stays reserved until it is waited for."""
-    if not IS_LINUX:
-        return process.poll() is not None
-    return os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+    if sys.platform == "linux" and IS_LINUX:
+        return os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+    return process.poll() is not None
 
 
 def take_signal(blocked: set[signal.Signals], seconds: float) -> int | None:
     """Wait at most `seconds` for one of these signals. It may return None early."""
-    if IS_LINUX:
+    if sys.platform == "linux" and IS_LINUX:
         caught = signal.sigtimedwait(blocked, seconds)
         return None if caught is None else caught.si_signo
     time.sleep(min(seconds, POLL_SECONDS))

@@ -109,6 +109,8 @@ if [ -n "$missing" ]; then
             DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $packages >/dev/null; } || status=$?
         [ -z "$ours" ] || rm -f "$ours"
         [ "$status" = 0 ] || go_on_without "apt-get could not install:$packages"
+    elif [ "$(uname)" = Darwin ]; then
+        go_on_without "missing: $missing. On a Mac, xcode-select --install gets a compiler, and brew install redis gets Redis"
     else
         go_on_without "missing: $missing. On Debian or Ubuntu: sudo apt-get install$packages"
     fi

@@ -14,12 +14,8 @@ import pytest
 from tests import ROOT
 from tests.support.sources import PYTHON
 
-IN_PYTHON = re.compile(
-    r"\bos\.(sched_[gs]et|SCHED_|O_DIRECT\b|O_PATH|O_TMPFILE|pipe2|fdatasync|fsync|eventfd|memfd"
-    r"|waitid|pidfd|posix_fa)|\bsocket\.(TCP_(CORK|KEEPIDLE|USER|QUICK)|SO_PEERCRED|MSG_NOSIGNAL)"
-    r"|\btime\.CLOCK_|\bsignal\.sig(timedwait|waitinfo)|\.prctl|\.epoll|\.EpollSelector"
-    r"|/proc/self/fd"
-)
+# `make check` has mypy find the names that macOS lacks. These exist there, but work differently.
+IN_PYTHON = re.compile(r"\bos\.fsync|\bsocket\.MSG_NOSIGNAL|\btime\.CLOCK_|\.prctl|/proc/self/fd")
 IN_C = re.compile(
     r"[<\"](linux/\w+|endian|sys/(epoll|eventfd|syscall|vfs))\.h|\bCLOCK_(BOOTTIME|MONOTONIC)"
     r"|\b(eventfd\w*|fdatasync|mremap|pthread_condattr_setclock|pwritev2|syscall)\("

@@ -33,7 +33,8 @@ PAUSE_SECONDS: Final = 0.2  # after running out of descriptors
 PASSING: Final = frozenset(
     {
         errno.ECONNABORTED, errno.EPROTO, errno.ENETDOWN, errno.ENOPROTOOPT, errno.EHOSTDOWN,
-        errno.ENONET, errno.EHOSTUNREACH, errno.EOPNOTSUPP, errno.ENETUNREACH,
+        errno.EHOSTUNREACH, errno.EOPNOTSUPP, errno.ENETUNREACH,
+        getattr(errno, "ENONET", errno.ENETDOWN),  # macOS lacks it
     }
 )  # fmt: skip
 

@@ -16,6 +16,7 @@ import logging.handlers
 import os
 import select
 import stat
+import sys
 import threading
 import time
 from typing import Final, TextIO
@@ -140,13 +141,15 @@ def _write_now(fd: int, data: bytes) -> int:
 
     O_NONBLOCK would also affect all other processes that share the descriptor.
     """
-    try:
-        return os.pwritev(fd, [data], -1, os.RWF_NOWAIT)
-    except BlockingIOError:
-        raise
-    except (AttributeError, NotImplementedError, OSError):  # a terminal, or an older kernel
-        poller = select.poll()
-        poller.register(fd, select.POLLOUT)
-        if not poller.poll(0):
-            raise BlockingIOError from None
-        return os.write(fd, data)
+    if sys.platform == "linux":
+        try:
+            return os.pwritev(fd, [data], -1, os.RWF_NOWAIT)
+        except BlockingIOError:
+            raise
+        except (AttributeError, NotImplementedError, OSError):  # a terminal, or an older kernel
+            pass
+    poller = select.poll()
+    poller.register(fd, select.POLLOUT)
+    if not poller.poll(0):
+        raise BlockingIOError
+    return os.write(fd, data)

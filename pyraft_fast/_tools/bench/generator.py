@@ -15,13 +15,20 @@ import random
 import select
 import socket
 import struct
+import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final
+from typing import Any, Final
 
 from pyraft_fast._tools.bench.protocols import TIMEOUT_SECONDS, Client, Commands, Resp
 from pyraft_fast._tools.bench.workloads import REQUESTS, Workload, parse
+
+if sys.platform == "linux":
+    from select import EPOLLIN, epoll
+else:  # `bench` refuses to run there
+    EPOLLIN = 0
+    epoll: Any = None
 
 POOL_REQUESTS_MAX: Final = 200_000
 FILL_DEPTH: Final = 200
@@ -65,23 +72,23 @@ class Connection:
 @contextlib.contextmanager
 def _connect(
     port: int, protocol: Resp, commands: Commands, clients: int, depth: int
-) -> Iterator[tuple[select.epoll, dict[int, Connection]]]:
+) -> Iterator[tuple[epoll, dict[int, Connection]]]:
     """Connect one client after the other, since PyPI's pyraft has a listen backlog of one."""
     (sample,) = protocol.requests(commands, [0])
     with contextlib.ExitStack() as stack:
-        poller = stack.enter_context(select.epoll())  # first, as select() needs a low descriptor
+        poller = stack.enter_context(epoll())  # first, as select() needs a low descriptor
         connections = {}
         for _ in range(clients):
             client = stack.enter_context(Client(port))
             client.socket.sendall(sample)
             reply = protocol.read(client, commands)
             connections[client.socket.fileno()] = Connection(client, protocol, reply, depth)
-            poller.register(client.socket, select.EPOLLIN)
+            poller.register(client.socket, EPOLLIN)
         yield poller, connections
 
 
 def _closed_loop(
-    poller: select.epoll, connections: dict[int, Connection], pipelines: Iterator[bytes], end: float
+    poller: epoll, connections: dict[int, Connection], pipelines: Iterator[bytes], end: float
 ) -> list[float]:
     """Let each client send again when it has its replies, and return the latencies."""
     latencies, waiting, clock = [], 0, time.perf_counter
@@ -107,7 +114,7 @@ def _closed_loop(
 
 
 def _open_loop(
-    poller: select.epoll,
+    poller: epoll,
     connections: dict[int, Connection],
     pipelines: Iterator[bytes],
     end: float,

@@ -8,6 +8,7 @@ import itertools
 import json
 import os
 import platform
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import Final
@@ -43,7 +44,7 @@ def machine() -> str:
     return (
         f"pyraft-fast {VERSION}, Python {platform.python_version()} ({platform.python_compiler()}),"
         f" Linux {platform.release()} on {platform.machine()},"
-        f" {len(os.sched_getaffinity(0))} processors"
+        f" {_core_count()} processors"
     )
 
 
@@ -157,3 +158,9 @@ def as_html(session: Session, command: str) -> str:
         f"<body><h1>pyraft-fast bench</h1><table>{''.join(lines)}</table>\n"
         f"<pre>{html.escape(as_markdown(session, command))}</pre></body></html>\n"
     )
+
+
+def _core_count() -> int:
+    if sys.platform != "linux":
+        return os.cpu_count() or 1
+    return len(os.sched_getaffinity(0))
