@@ -41,7 +41,7 @@ BUGS = {
 }
 
 
-@pytest.mark.parametrize("first", sample(1, range(0, 100, 20)))
+@pytest.mark.parametrize("first", sample(1, range(1, 101, 20)))
 def test_histories_are_linearizable_while_slots_move(first):
     seeds = range(first, first + (20 if IS_LONG else 1))
     counts = sum(map(simulate, seeds), Counter())

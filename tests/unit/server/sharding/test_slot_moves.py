@@ -1,8 +1,10 @@
 """The entries of a move, applied by hand in the orders that faults produce."""
 
 import argparse
+import asyncio
 import binascii
 from random import Random
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -17,6 +19,7 @@ from pyraft_fast._server.sharding import chunks, keys
 from pyraft_fast._server.sharding.backups import BackupParts
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.edits import EditRecorder
+from pyraft_fast._server.sharding.mover import Transfer
 from pyraft_fast._server.sharding.router import Router
 from pyraft_fast._server.sharding.shared import SharedState, content_of
 from pyraft_fast._server.sharding.slot_checks import confined_for_log, slot_checked
@@ -291,6 +294,15 @@ def test_a_group_adopts_the_budget_of_scripts_only_at_its_level(moving):
         target.store.agree(Agreement(level))
         target.log("adopt", encode(SharedState(source.state.directory, content, 200_000)))
         assert base_steps(target.store.databases) == steps
+
+
+def test_no_slot_moves_to_a_group_that_cannot_store_its_values(moving):
+    source, _ = moving
+    source.store.agree(Agreement(10))
+    links = Mock(call=AsyncMock(return_value=9))  # the target's level
+    with pytest.raises(CommandError, match=r"RAFT\.UPGRADE"):
+        asyncio.run(Transfer(Mock(router=source.router), links, Mock()).run())
+    assert links.call.await_count == 1
 
 
 def test_a_program_gets_the_flags_behind_two_dashes():
