@@ -355,10 +355,9 @@ class Engine:
         self._lock_fd = self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
         startup.clean_folder(settings.folder, settings.nid)
         settings.load = settings.load or restored(settings.folder, settings.nid)
-        if settings.load:
-            machines = getattr(self._host, "machines", None)
-            versions = MachineVersions() if machines is None else machines.versions
-            finish_adjusting(settings.folder, settings.nid, versions.kinds_of)
+        machines = getattr(self._host, "machines", None)
+        versions = MachineVersions() if machines is None else machines.versions
+        finish_adjusting(settings.folder, settings.nid, versions.kinds_of)
         refuse_diverged(settings.folder, settings.nid)
         for line in check_files(settings) + startup.doubts(settings):
             self._host.log_warn(line)

@@ -41,6 +41,13 @@ class Unadjusted(msgspec.Struct):
     machines: dict[str, int] = {}  # with their versions; 0 for one that is not in the catalog
     tables: set[str] = set()  # the titles of those that may hold timers, if there is a shift
     seed: bytes = b""  # of the file that they are in, so that no file is adjusted twice
+    has_lacked_classes: bool = False  # a start has left them too
+
+    def only(self, machines: list[str], seed: bytes) -> Unadjusted:
+        """What is left after a start without the classes of these machines."""
+        versions = {machine: self.machines[machine] for machine in machines}
+        tables = {title for title in self.tables if split_title(title)[0] in machines}
+        return Unadjusted(self.shift_ms, versions, tables, seed, has_lacked_classes=True)
 
 
 class Adjuster:
@@ -51,7 +58,7 @@ class Adjuster:
         self._floor = floor
         self._holds_timers = holds_timers
         self._catalog: defaultdict[str, RecordedKinds] = defaultdict(RecordedKinds)
-        self._counters: dict[str, str] = {}  # the machines that have one, with their kinds
+        self.counters: dict[str, str] = {}  # the machines that have one, with their kinds
         self.unadjusted = Unadjusted(shift_ms)
         self.notices: list[str] = []  # sentences for the operator
         self.timer_count = 0
@@ -70,7 +77,7 @@ class Adjuster:
             return
         self.unadjusted.machines.pop(machine, None)
         if kinds.machine in COUNTERS:
-            self._counters[machine] = kinds.machine
+            self.counters[machine] = kinds.machine
 
     def _has_timers(self, title: str) -> bool | None:
         machine, table = split_title(title)
@@ -120,13 +127,13 @@ class Adjuster:
         for item in items:
             if item[1] == DATABASE:
                 machine, _, part = str(item[0]).partition(".")
-                held = states[machine][part] if machine in self._counters else None
+                held = states[machine][part] if machine in self.counters else None
             elif held is not None:
                 held[item[0]] = item
             if held is None:
                 yield item
 
-        for machine, kind in sorted(self._counters.items()):
+        for machine, kind in sorted(self.counters.items()):
             state = advanced(states[machine], COUNTERS[kind], self._floor)
             numbers = f"The {COUNTERS[kind].numbers} of {machine}"
             if state is None:
@@ -158,12 +165,12 @@ class ClassAdjuster(Adjuster):
             if kinds is None:
                 self.lacking.append(machine)
             elif kinds.machine in COUNTERS:
-                self._counters[machine] = kinds.machine
+                self.counters[machine] = kinds.machine
 
     @property
     def has_work(self) -> bool:
         """Whether the pass would change anything."""
-        return bool(self._counters or self._timers)
+        return bool(self.counters or self._timers)
 
     def add_machine(self, machine: str) -> None:
         """The first pass has dealt with the kinds in the catalog."""

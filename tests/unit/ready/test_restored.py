@@ -22,6 +22,7 @@ from pyraft_fast._server.process.restore import Backup, finish_adjusting, put_be
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._storage import snapshot
 from pyraft_fast._storage.names import NodeFile
+from pyraft_fast.errors import StartError
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.machines._versions import catalog
@@ -156,6 +157,14 @@ def test_a_start_without_the_classes_of_an_old_backup_warns(tmp_path: Path, capl
         cluster.node.checkpoint(str(tmp_path / "backup"))
     with restored(tmp_path, has_classes=False):
         assert "this program lacks them: mail. " in caplog.text
+
+    # Once the cluster is founded, it is too late for the program.
+    Path(NodeFile.LOAD.path(str(tmp_path), "new")).unlink()
+    finish_adjusting(str(tmp_path), "new", lambda *_: None)
+    with pytest.raises(StartError, match="mail may issue numbers a second time") as refusal:
+        finish_adjusting(str(tmp_path), "new", lambda *_: Kinds("Queue"))
+    Path(str(refusal.value).rpartition("delete ")[2]).unlink()
+    finish_adjusting(str(tmp_path), "new", lambda *_: Kinds("Queue"))
 
 
 class Alarm(Machine):
