@@ -9,6 +9,7 @@ from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._keyspace import Deadlines, Keyspace, KeyTracker, digest, mix
+from pyraft_fast._thresholds import thresholds
 
 Keys: TypeAlias = list[Any]
 
@@ -90,4 +91,6 @@ class KeyRecorder:
             fetched += ((number, key) for key in touched[1]) if number else touched[1]
         for store in self._entered():
             changed += ((store.number, key) for key in store.data)
+            # Another node may have had this store already, and its tracker has given up.
+            is_known = is_known and len(store.data) <= thresholds.digested_keys_max
         return (changed, fetched) if is_known else None

@@ -397,7 +397,7 @@ class StoredDict(StoreView):
     def check_size(self) -> None:
         """Raise TooManyItems if a migration may not go through all items in one log entry."""
         if self.transaction.walk_max and len(self.data) > self.transaction.walk_max:
-            raise TooManyItems
+            self.transaction.stop_migrate(TooManyItems())
 
     def in_order(self, backwards: bool = False) -> Iterator[str]:
         """The names of all items as of this moment, oldest first.
@@ -438,7 +438,7 @@ class StoredDict(StoreView):
         if name not in self.set_names and name not in self.changes:
             for reason in self.misread[self.title]:
                 if reason.startswith(f"{self.title.partition('.')[2]}.keys()"):
-                    raise Misread(reason)
+                    self.transaction.stop_migrate(Misread(reason))
         return name
 
     def read_key(self, name: str) -> Any:

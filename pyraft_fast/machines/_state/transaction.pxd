@@ -18,7 +18,7 @@ cdef class MachineTransaction:
     cdef public object outcome
     cdef public str command
     cdef public bint is_open
-    cdef public bint is_write, is_snapshot
+    cdef public bint is_write, is_snapshot, keeps_fetched
     cdef public object thread
     cdef public int level
     cdef readonly MachineRules rules
@@ -36,7 +36,7 @@ cdef class MachineTransaction:
     cdef readonly bint has_unknown
     cdef list fetched
     cdef Purpose fetching
-    cdef public object savepoint, waited
+    cdef public object savepoint, waited, migrate_signal
     cdef readonly object decimals, copy_decimals
     cdef public object on_timers, cluster
     cdef public object in_direct_read, refuse_nested, unreadable

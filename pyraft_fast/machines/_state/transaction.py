@@ -46,11 +46,15 @@ NO_NAMES: Final[frozenset[str]] = frozenset()
 
 
 class TooManyItems(BaseException):
-    """A migration walks a table that is too large for one log entry. Programs must not catch it."""
+    """A migration walks a table that is too large for one log entry."""
 
 
 class Misread(BaseException):
-    """A migration reads a field whose stored type differs. Programs must not catch it."""
+    """A migration reads a field whose stored type differs."""
+
+
+class MetUnknownFields(BaseException):
+    """A migration has met a field that its class does not know, and has not kept `fetched`."""
 
 
 def _refuse_nested(outer: str, inner: str) -> None:
@@ -107,6 +111,7 @@ class MachineTransaction:
         # These remove what a command has left in a machine outside its state; see `_attributes`.
         self.resets: dict[Any, Callable[[], Any]] = {}
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
+        self.migrate_signal: BaseException | None = None  # see `stop_migrate`
         self.views: dict[str, list[View]] = {}  # by the title of their table
         self.parts: tuple[StoreView, ...] = ()  # those that the command has used
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
@@ -118,6 +123,7 @@ class MachineTransaction:
         self.unknown = UnknownFields()
         self.has_unknown = False  # the running write has fetched such fields
         self.fetched: list[Any] = []  # types and values that it fetched before, and no view holds
+        self.keeps_fetched = True  # see `Migration.compute_large`
         self.fetching = noting()
         self.default_writer: Any = None  # while the node serves; see `_versions.default_writer`
         self.savepoint: Any = None  # while an inner call runs
@@ -228,6 +234,8 @@ class MachineTransaction:
 
     def track_unknown(self) -> UnknownFields:
         """Keep track of the running write's records, since some have unknown fields."""
+        if not self.keeps_fetched:
+            self.stop_migrate(MetUnknownFields())
         if not self.has_unknown:  # the values that it fetched before must not pass for new ones
             self.has_unknown = True
             for view in self.parts:
@@ -250,6 +258,11 @@ class MachineTransaction:
         if type(error) is TryAgain and self.rules.computes_writes:
             self.waited = error
         return error
+
+    def stop_migrate(self, signal: BaseException) -> None:
+        """Raise a signal like TooManyItems, and note it, since a bare `except` may swallow it."""
+        self.migrate_signal = signal
+        raise signal
 
     def may_change(self) -> bool:
         """False in a read, and in a thread that may outlive its write and meet another one."""
@@ -411,7 +424,7 @@ class StoreView:
         """A private copy of a stored value. It is held if the command can change it in place."""
         if self.misread and name not in self.changes:
             for reason in self.misread.get(name) or self.misread.get(self.title) or []:
-                raise Misread(reason)
+                self.transaction.stop_migrate(Misread(reason))
         form = self.codec_of(name)
         notes = self.transaction.fetching
         notes.lacks_generated = notes.has_unknown = False
@@ -428,7 +441,7 @@ class StoreView:
             if notes.has_unknown or (self.transaction.has_unknown and form.has_records):
                 # Decoding it again spares all other writes the bookkeeping.
                 value = self.transaction.track_unknown().fetch((self.title, name), form, stored)
-            elif form.is_fixed and form.has_records:
+            elif form.is_fixed and form.has_records and self.transaction.keeps_fetched:
                 self.transaction.fetched.append((form, value))
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
@@ -449,7 +462,7 @@ class StoreView:
         """Add a held value to the transaction's `fetched`, unless the command has set it."""
         if self.overlay is not None and name in self.held and name not in self.set_names:
             form = self.codec_of(name)
-            if form.has_records:
+            if form.has_records and self.transaction.keeps_fetched:
                 self.transaction.fetched.append((form, self.held[name]))
                 self.remembered.add(id(self.held[name]))
 

@@ -7,10 +7,11 @@ from uuid import UUID, uuid4
 
 import pytest
 
-from pyraft_fast import Leases, converts
+from pyraft_fast import Leases, converts, read, write
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.forked import ForkedJob
 from pyraft_fast.machines._versions.local import LocalHost
+from pyraft_fast.testing import Cluster
 from tests.support.thresholds import using
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.server.fake import eventually
@@ -99,7 +100,7 @@ def test_a_second_attempt_must_say_whether_its_migrate_runs_again():
     ("declared", "source"),
     [
         (dict[int, ShiftedState], "m.names = [state.name for state in m.t.values()]"),
-        (dict[int, ShiftedState], "try: m.names = [m.t[1].name]\nexcept Exception: pass"),
+        (dict[int, ShiftedState], "try: m.names = [m.t[1].name]\nexcept: pass"),
         (dict[int | str, State], "m.names = [repr(key) for key in m.t]"),
     ],
 )
@@ -112,6 +113,32 @@ def test_migrate_reads_a_field_only_with_its_stored_type(any_size, declared, sou
     advised = release(old, fields | {"t": dict[int, State]}, source, drops=["t"])
     assert advised.migrate()(lambda m: m.names[0]) in ("PAID", "1")
     assert release(old, fields, "m.t.clear()").migrate()(lambda m: len(m.t)) == 0
+
+
+def test_a_bare_except_does_not_hide_a_large_table(any_size):
+    fields = {"t": dict[int, int], "u": dict[int, int]}
+    new = release(holding(int, 9), fields, "try: m.u.update(m.t)\nexcept: pass", drops=["t"])
+    assert new.migrate()(lambda m: m.u.copy()) == {1: 9, 2: 9}
+
+
+@pytest.mark.parametrize("has_converter", [True, False])
+def test_a_test_cluster_migrates_thousands_of_items(has_converter):
+    def migrate(self, version):
+        self.t.update(dict.fromkeys(self.t, 900))
+
+    def fill(self) -> None:
+        self.t.update(dict.fromkeys(range(2500), 9))
+
+    def total(self) -> int:
+        return sum(self.t.values())
+
+    body = {"step": converts("t")(times_100)} if has_converter else {"migrate": migrate}
+    old = machine({"t": dict[int, int]}, {"fill": write(fill)})
+    new = machine({"t": dict[int, int]}, body | {"total": read(total)}, version=2, earlier=[old])
+    with Cluster(old) as cluster:
+        cluster[old].fill()
+        cluster.upgrade(new)
+        assert cluster[new].total() == 2500 * 900
 
 
 def test_a_converter_does_not_excuse_other_keys():
