@@ -264,7 +264,9 @@ def test_models_have_schemas_and_migrations() -> None:
     run = Bench(machine({"t": dict[str, Dog]}, body, version=2), before=old).migrate()
     for version, default in ((3, "EUR"), (4, "USD")):
         kind = pydantic.create_model("Grown", __base__=Dog, currency=(str, default))
-        run = Bench(machine({"t": dict[str, kind]}, version=version), before=run).migrate()
+        earlier = [run.lineage.newest.shape.kind]
+        grown = machine({"t": dict[str, kind]}, version=version, earlier=earlier)
+        run = Bench(grown, before=run).migrate()
         assert run(lambda m: dict(m.t["a"])) == {"kind": "dog", "tricks": 3, "currency": "EUR"}
 
 
