@@ -15,9 +15,12 @@ from typing import IO, Any, Final, NoReturn, Protocol
 
 from pyraft_fast._fork import detach
 from pyraft_fast._forked_child import ForkedChild
+from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.problems import ended_early
+
+logger = get_logger(__name__)
 
 SECONDS_MAX: Final = 3600
 LENGTH_BYTES: Final = 4
@@ -63,8 +66,7 @@ class ForkedJob:
                 return
             if kind == "log":
                 name, level, text = value
-                with contextlib.suppress(Exception):  # from the program's own handlers
-                    logging.getLogger(name).log(level, "%s", text)
+                logger.log(level, "%s: %s", name, text)
             else:
                 yield value
         raise ended_early()
@@ -81,7 +83,7 @@ def _run(function: Callable[[], Iterable[Any]], parent: int, file: IO[bytes]) ->
 
     record_numbers = itertools.count()
 
-    def pass_on(logger: logging.Logger, record: logging.LogRecord) -> None:
+    def pass_on(_: logging.Logger, record: logging.LogRecord) -> None:
         if record.levelno >= logging.WARNING and next(record_numbers) < WARNINGS_MAX:
             with contextlib.suppress(Exception):  # as in `logging`, a wrong format fails no caller
                 put("log", [record.name, record.levelno, logging.Formatter().format(record)])

@@ -208,4 +208,6 @@ def test_warnings_from_a_child_reach_the_log(tmp_path, caplog):
     eventually(lambda: not child.is_running)
     assert list(child.results()) == ["done"]
     child.close()
-    assert caplog.record_tuples == [("shop", logging.WARNING, "order 7 has no price")]
+    assert [record[1:] for record in caplog.record_tuples] == [
+        (logging.WARNING, "shop: order 7 has no price")
+    ]
