@@ -10,11 +10,8 @@ DIR ?= data
 ARGS ?=
 BIN = $(VENV)/bin
 CORES = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
-# setup.py compiles some modules of these packages, and inlines their constants and those of
-# _limits.py.
-PACKAGES = _calling _commands _commands/* _consensus _consensus/* _ipc _legacy/machines _native _raft _rdb _server _server/* _storage machines/* machines/*/* protocol
-COMPILED = pyraft_fast/_limits.py $(wildcard $(PACKAGES:%=pyraft_fast/%/*.py) $(PACKAGES:%=pyraft_fast/%/*.pxd))
-SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*.*) $(COMPILED)
+# A compiled module inlines the constants that it imports, so any source can change the build.
+SOURCES := setup.py pyproject.toml $(wildcard ext/*.* ext/*/*.*) $(shell find pyraft_fast -name '*.py' -o -name '*.pxd')
 
 .PHONY: run wheel wheels release test test-long test-libraries test-lowest test-posix sanitize coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
 

@@ -97,6 +97,7 @@ nav:
       - CONTRIBUTING.md
       - ARCHITECTURE.md
       - contributing/internals.md
+      - contributing/compiled-modules.md
       - contributing/formats.md
       - contributing/extending.md
       - contributing/testing.md

@@ -33,14 +33,14 @@ A name is public if the API reference (docs/api.md) lists it. All others may cha
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast import _moved
+from pyraft_fast._legacy import module_paths
 from pyraft_fast._version import VERSION as __version__
 
 if TYPE_CHECKING:
     from pyraft_fast import raft, resp
+    from pyraft_fast._calling.snapshots import open_snapshot
     from pyraft_fast._commands.acl.login import Login
     from pyraft_fast._server.tasks.services import Service
-    from pyraft_fast._snapshots import open_snapshot
     from pyraft_fast.errors import RaftException
     from pyraft_fast.future import Future
     from pyraft_fast.machines._changes import Change, Changes
@@ -65,7 +65,7 @@ __all__ = [
 _EXPORTS = {
     "_commands.acl.login": ["Login"],
     "_server.tasks.services": ["Service"],
-    "_snapshots": ["open_snapshot"],
+    "_calling.snapshots": ["open_snapshot"],
     "errors": ["RaftException"],
     "future": ["Future"],
     "machines._feed.dict_changes": ["DictChange"],
@@ -83,7 +83,7 @@ _HOMES = {name: home for home, names in _EXPORTS.items() for name in names}
 _NAMES = {"Node": "RaftNode"}  # aliases
 _MODULES = ("raft", "resp")
 
-_moved.install()
+module_paths.install()
 
 if not TYPE_CHECKING:  # hidden from type checkers, so that they catch misspelled names
 

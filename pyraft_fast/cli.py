@@ -18,7 +18,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 
-from pyraft_fast._refusals import NodePortInUse
+from pyraft_fast._base.refusals import NodePortInUse
 from pyraft_fast.errors import ConfigError, RaftException, StartError, StorageError
 
 GC_THRESHOLDS = (20_000, 50, 100)  # one pipeline creates thousands of lists and tuples

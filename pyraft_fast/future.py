@@ -14,8 +14,8 @@ from functools import partial
 from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from pyraft_fast._asyncio_internals import loop_or_none
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.asyncio_internals import loop_or_none
 from pyraft_fast.errors import (
     HandlerError,
     NoAnswer,

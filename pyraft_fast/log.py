@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, astuple, dataclass
 from typing import Any
 
-from pyraft_fast._limits import LOG_ITEMS_MAX
+from pyraft_fast._base.limits import LOG_ITEMS_MAX
 from pyraft_fast._native._entry import KIND_COMMANDS, decode_record
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OS_DISK

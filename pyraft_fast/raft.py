@@ -37,10 +37,10 @@ from pyraft_fast._config.files.identity import choose_nid
 from pyraft_fast._config.flags import LOCAL_ADDRESS, NodeParser
 from pyraft_fast._config.passwords import trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
-from pyraft_fast._deferred import DeferredNode
-from pyraft_fast._development import with_dev_flags
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._node.deferred import DeferredNode
 from pyraft_fast._node.never_started import expect_start
+from pyraft_fast._output.development import with_dev_flags
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.process.log_output import file_handler, handler_for
 from pyraft_fast._server.sharding.interface import is_launched, launch_groups
 from pyraft_fast._storage import names

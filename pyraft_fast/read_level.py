@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from pyraft_fast._limits import READ_AGE_MS_MAX
+from pyraft_fast._base.limits import READ_AGE_MS_MAX
 from pyraft_fast.errors import ConfigError
 
 LINEARIZABLE: Final = "linearizable"

@@ -8,7 +8,6 @@ insert bugs.
 from __future__ import annotations
 
 import os
-import re
 import sys
 from collections.abc import Sequence
 from importlib.machinery import FileFinder, ModuleSpec, SourceFileLoader
@@ -21,9 +20,6 @@ LONG: Final = "PYRAFT_FAST_TEST_LONG"  # set: run the slow tests too, and all ca
 SHIPPED_SIZES: Final = "PYRAFT_FAST_TEST_SHIPPED_SIZES"  # set: the simulator does not patch them
 
 ROOT: Final = Path(__file__).resolve().parents[1]
-BY_MYPYC: Final = {
-    *map(ROOT.joinpath, re.findall(r'"(pyraft_fast/.*\.py)",', (ROOT / "setup.py").read_text())),
-}
 
 
 class FromSources:

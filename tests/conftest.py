@@ -16,7 +16,8 @@ from typing import Any, Final
 import pytest
 from hypothesis import settings
 
-from tests import BY_MYPYC, IS_COMPILED, ROOT
+from ext.building.modules import read_modules
+from tests import IS_COMPILED, ROOT
 from tests.support.samples import IS_LONG
 
 # Test properties for the final summary. With several workers, only reports reach the main process.
@@ -36,7 +37,7 @@ LONGEST: Final = (
     "tests/unit/testing/test_fuzzing.py",
 )
 FROM_SOURCE: Final = "from_source"
-MYPYC_MODULES: Final = {".".join(path.relative_to(ROOT).with_suffix("").parts) for path in BY_MYPYC}
+MYPYC_MODULES: Final = {module.name for module in read_modules() if module.compiler == "mypyc"}
 PROCESS_TESTS: Final = f"{ROOT}/tests/e2e/"
 collect_ignore = ["libraries"]  # `make test-libraries` installs what they need, and names them
 

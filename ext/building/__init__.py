@@ -1,1 +1,1 @@
-"""How the extensions are built. setup.py says which ones there are."""
+"""How the extensions are built. ext/modules.txt says which ones there are."""

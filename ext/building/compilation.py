@@ -5,12 +5,13 @@ setuptools compiles an extension's files one by one, and pip has it start from n
 
 import hashlib
 import os
+import re
 import shutil
 import sys
 import sysconfig
 import time
-from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from glob import glob
 from importlib.metadata import version
 from pathlib import Path
@@ -21,8 +22,11 @@ from setuptools import Extension
 from setuptools.command.build_ext import build_ext
 
 from . import options
+from .modules import read_modules
 
 UNUSED_SECONDS_MAX = 7 * 24 * 3600
+# The helper functions of Cython and mypyc that hot modules spend their time in.
+HOT_HELPERS = ("_cython", "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops")
 
 
 class Progress:
@@ -44,9 +48,7 @@ class Progress:
 
 
 class ParallelBuild(build_ext):
-    """The command `build_ext`. Modules whose names are in `hot` get -O2 instead of -O1."""
-
-    hot: Collection[str] = ()
+    """The command `build_ext`. Hot modules get -O2 instead of -O1."""
 
     def run(self) -> None:
         super().run()
@@ -84,8 +86,7 @@ class ParallelBuild(build_ext):
 
     def _compile(self, source: str, **arguments: Any) -> str:
         """Returns the path of the object file."""
-        module = Path(source).stem.rpartition("___")[2]  # mypyc puts the package in front
-        if module in self.hot:
+        if source.endswith(_hot_c_files()):
             flags = arguments["extra_postargs"]
             arguments["extra_postargs"] = [options.HOT_FLAGS.get(flag, flag) for flag in flags]
         (target,) = self.compiler.object_filenames([source], output_dir=arguments["output_dir"])
@@ -104,12 +105,37 @@ class ParallelBuild(build_ext):
     def _hash_of_inputs(self, source: str, arguments: dict[str, Any]) -> str:
         flags = self.compiler.compiler_so, arguments["macros"], arguments["extra_postargs"]
         digest = hashlib.sha256(repr((sys.version, version("mypy"), flags)).encode())
-        paths = [source, *options.HEADERS]
+        paths = [source, *_headers_of(source)]
         if options.MYPYC_HEADERS in arguments["include_dirs"]:  # they describe all its modules
             paths += sorted(glob(f"{options.MYPYC_HEADERS}/*.h"))
         for path in paths:
             digest.update(Path(path).read_bytes())
         return digest.hexdigest()
+
+
+@cache
+def _hot_c_files() -> tuple[str, ...]:
+    """Return the ends of the paths of the C files that get -O2."""
+    ends = [f"/{name}.c" for name in HOT_HELPERS]
+    for module in read_modules():
+        if module.is_hot and module.compiler == "mypyc":
+            ends.append(module.name.replace(".", "___") + ".c")
+        elif module.is_hot:
+            ends.append(str(module.source.with_suffix(".c")))
+    return tuple(ends)
+
+
+def _headers_of(source: str) -> list[str]:
+    """Return the headers of ours that a C file includes, directly or through each other."""
+    found = {options.COMMON_HEADER}
+    unread = [source, options.COMMON_HEADER]
+    while unread:
+        included = re.findall(rb'# *include *["<]([^">]+)', Path(unread.pop()).read_bytes())
+        names = {os.path.basename(name.decode()) for name in included}
+        new = {path for path in options.HEADERS if os.path.basename(path) in names} - found
+        found |= new
+        unread += new
+    return sorted(found)
 
 
 def _source_bytes(extension: Extension) -> int:

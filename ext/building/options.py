@@ -19,6 +19,7 @@ OBJECTS = Path(os.environ.get("PYRAFT_FAST_OBJECTS", "build/objects"))  # checko
 # A container may have few of its host's processors.
 JOBS = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
 HEADERS = sorted(glob("ext/*/*.h"))
+COMMON_HEADER = "ext/include/old_glibc.h"  # the compiler puts it in front of every file
 MYPYC_HEADERS = "build/pyraft_fast/_native"
 # Code that was Python mostly calls the interpreter. These passes of GCC find little to improve in
 # it, and take a third of its compile time.
@@ -58,7 +59,7 @@ def python_code_flags() -> list[str]:
 def compiler_flags() -> list[str]:
     """The flags for every C file."""
     # Python's own flags ask for debug information: five times the size, and a quarter more time.
-    flags = [f"-O{LEVEL}", "-g0", "-Iext/include", "-include", "old_glibc.h"]
+    flags = [f"-O{LEVEL}", "-g0", "-Iext/include", "-include", COMMON_HEADER]
     if sys.platform == "linux":
         flags.append("-fno-plt")  # saves a jump in each call to Python
     if is_gcc():

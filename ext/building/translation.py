@@ -11,6 +11,7 @@ from mypyc.build import mypycify
 from setuptools import Extension
 
 from . import options
+from .modules import read_modules
 
 FOLDERS = sorted({str(path.parent) for path in Path("ext").glob("*/*.*") if path.suffix != ".py"})
 # Cython's own helper functions are compiled once, into this module, instead of into every module.
@@ -45,17 +46,21 @@ SANITIZERS = ["-fsanitize=address,undefined", "-fno-omit-frame-pointer", "-Og", 
 OWN_UBSAN = ["-static-libubsan", "-Wl,--exclude-libs,ALL"]  # a shared one ignores its `log_path`
 
 
-def translate(native: list[Path], typed: list[Path], handlers: list[str]) -> list[Extension]:
-    """The extensions for the three kinds of sources in setup.py."""
+def translate() -> list[Extension]:
+    """Write the C files of all compiled modules, and return their extensions."""
+    sources: dict[str, list[Path]] = {"pyx": [], "cython": [], "mypyc": []}
+    for module in read_modules():
+        sources[module.compiler].append(module.source)
+
     options.report("translating Python and Cython to C")
     # From Python 3.14 on, the processes that Cython starts would otherwise run setup.py anew.
     multiprocessing.set_start_method("fork", force=True)
     gc.set_threshold(200_000)  # Cython builds large trees, and keeps them to the end
     helpers = _extension(CYTHON_HELPERS, [])
     return [
-        *_with_cython([_native(path) for path in native], NATIVE_DIRECTIVES),
-        *_with_cython([*map(_typed, typed), helpers], TYPED_DIRECTIVES),
-        *_with_mypyc(handlers),
+        *_with_cython([_native(path) for path in sources["pyx"]], NATIVE_DIRECTIVES),
+        *_with_cython([*map(_typed, sources["cython"]), helpers], TYPED_DIRECTIVES),
+        *_with_mypyc([str(path) for path in sources["mypyc"]]),
     ]
 
 

@@ -21,7 +21,7 @@ from decimal import Decimal
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
-from pyraft_fast._limits import STORED_INT_DIGITS_MAX
+from pyraft_fast._base.limits import STORED_INT_DIGITS_MAX
 from pyraft_fast.protocol._zoned_times import FOLDED, MissingZone, read_zoned, zoned_text
 
 from cpython.long cimport PyLong_AsLongLongAndOverflow

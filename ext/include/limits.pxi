@@ -1,4 +1,4 @@
-# The bounds of pyraft_fast/_limits.py that C code needs; a test compares both.
+# The bounds of pyraft_fast/_base/limits.py that C code needs; a test compares both.
 cdef enum:
     BULK_BYTES_MAX = 67108864
     ARGC_MAX = 1048576

@@ -1,6 +1,6 @@
-# A C copy of those sizes in `_thresholds.py` that hot code reads. It follows a test's changes.
+# A C copy of those sizes in `_base/thresholds.py` that hot code reads. It follows a test's changes.
 
-from pyraft_fast import _thresholds
+from pyraft_fast._base import thresholds
 
 cdef struct Thresholds:
     Py_ssize_t digested_keys_max
@@ -25,7 +25,7 @@ cdef Thresholds sizes
 def _copy_thresholds():
     global sizes
     names = <dict> <object> sizes  # Cython converts between a struct and a dict of its fields
-    sizes = {name: getattr(_thresholds.thresholds, name) for name in names}
+    sizes = {name: getattr(thresholds.thresholds, name) for name in names}
 
 
-_thresholds.subscribe(_copy_thresholds)
+thresholds.subscribe(_copy_thresholds)

@@ -1,5 +1,5 @@
 # cython: language_level=3, autotestdict=False
-"""The system calls behind `pyraft_fast._fork`, which explains them."""
+"""The system calls behind `pyraft_fast._runtime.fork`, which explains them."""
 
 from cpython.exc cimport PyErr_SetFromErrno
 

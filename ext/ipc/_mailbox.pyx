@@ -23,7 +23,7 @@ from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, mun
 from posix.unistd cimport close as close_fd
 
 from pyraft_fast.errors import InvariantError
-from pyraft_fast._limits import MAILBOX_BYTES as _SLOT_BYTES
+from pyraft_fast._base.limits import MAILBOX_BYTES as _SLOT_BYTES
 
 include "limits.pxi"
 

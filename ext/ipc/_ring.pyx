@@ -29,7 +29,7 @@ from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, mun
 from posix.unistd cimport close as close_fd, getpid
 
 from pyraft_fast.errors import InvariantError
-from pyraft_fast._limits import RING_BYTES as _RING_BYTES
+from pyraft_fast._base.limits import RING_BYTES as _RING_BYTES
 
 include "limits.pxi"
 

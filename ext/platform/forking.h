@@ -1,4 +1,4 @@
-/* A fork that skips the handlers of C libraries, as far as the system allows. See `_fork.py`. */
+/* A fork that skips the handlers of C libraries, as far as the system allows. See `_runtime/fork.py`. */
 #include <Python.h> /* first, because it defines _GNU_SOURCE */
 #include <dlfcn.h>
 #include <errno.h>

@@ -1,7 +1,7 @@
 /* Every call of the extensions that only Linux has, and its replacement on other systems.
  *
  * Building with PYRAFT_FAST_POSIX selects the replacements on Linux too, which is how we test them.
- * The lines for macOS follow Apple's manual pages, and have never run. `_platform.py` is the same
+ * The lines for macOS follow Apple's manual pages, and have never run. `_runtime/platform.py` is the same
  * layer for Python. Functions fail as system calls do, with -1 and errno. */
 #ifndef PYRAFT_FAST_PLATFORM_H
 #define PYRAFT_FAST_PLATFORM_H

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._limits import ANSWER_BYTES_MAX
+from pyraft_fast._base.limits import ANSWER_BYTES_MAX
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.errors import HandlerError, RaftException, ReplyError, text_of
 from pyraft_fast.machines._execution.raised import pack_object

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast import errors
-from pyraft_fast._refusals import read_refusal
+from pyraft_fast._base.refusals import read_refusal
 from pyraft_fast.errors import (
     CommandError,
     ConfigError,

@@ -14,10 +14,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
-from pyraft_fast._asyncio_internals import mark_coroutine_function
+from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._calling import blocked_threads
 from pyraft_fast._commands.machine_call import PROGRAM, machine_call, with_words
-from pyraft_fast._limits import CALLS_MAX
+from pyraft_fast._runtime.asyncio_internals import mark_coroutine_function
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine, check_class

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._base.limits import ARGC_MAX
 from pyraft_fast._calling.answers import decode_answer, error_line
 from pyraft_fast._commands.envelope import split_envelope, wrap
 from pyraft_fast._commands.machine_call import REMOTE, machine_call
 from pyraft_fast._commands.spec import Source
 from pyraft_fast._commands.words import raw, text
-from pyraft_fast._limits import ARGC_MAX
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.plain import to_json
 from pyraft_fast.machines._values.value_type import PREPARED

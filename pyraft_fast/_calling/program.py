@@ -11,6 +11,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Protocol
 
+from pyraft_fast._base.limits import CALLS_MAX
+from pyraft_fast._base.refusals import UnknownCommand
 from pyraft_fast._calling import objects
 from pyraft_fast._calling.answers import decode_answer
 from pyraft_fast._calling.failures import OURS, failure_of
@@ -22,8 +24,6 @@ from pyraft_fast._calling.timers import LoopClock, Timers
 from pyraft_fast._calling.worker_frames import CALL, REQUEST, write_call
 from pyraft_fast._commands.data.once import END
 from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
-from pyraft_fast._limits import CALLS_MAX
-from pyraft_fast._refusals import UnknownCommand
 from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines

@@ -10,7 +10,7 @@ from itertools import count
 from typing import Final, Protocol
 
 from pyraft_fast._ipc.os_threads import start_thread
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 
 logger = get_logger(__name__)
 

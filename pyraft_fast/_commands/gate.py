@@ -12,13 +12,13 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, Final, Protocol, TypeAlias
 
+from pyraft_fast._base.refusals import UnknownCommand
 from pyraft_fast._commands.envelope import is_probe, replace_inner
 from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec, Source
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._native._routing import Route
-from pyraft_fast._refusals import UnknownCommand
 from pyraft_fast.errors import (
     SURELY_NOT,
     Ask,

@@ -16,7 +16,12 @@ from asyncio import current_task
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from pyraft_fast._asyncio_internals import enter_task, leave_task, loop_or_none, set_running_loop
+from pyraft_fast._runtime.asyncio_internals import (
+    enter_task,
+    leave_task,
+    loop_or_none,
+    set_running_loop,
+)
 
 T = TypeVar("T")
 

@@ -29,9 +29,9 @@ from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.fingerprint import bare, parse_source
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
 from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._raw_text import TextReplies
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError
 
 WRITE: Final = "write"  # goes through the log

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyraft_fast._limits import DATABASES_MAX
+from pyraft_fast._base.limits import DATABASES_MAX
 
 SYSTEM_TARGET: Final = 1
 NOWHERE: Final = -DATABASES_MAX  # for a client whose SELECT was refused

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final
 
-from pyraft_fast._limits import GLOB_STEPS_MAX
+from pyraft_fast._base.limits import GLOB_STEPS_MAX
 from pyraft_fast._native._glob import Glob
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NilArray

@@ -15,7 +15,7 @@ import struct
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from pyraft_fast._limits import NID_BYTES_MAX
+from pyraft_fast._base.limits import NID_BYTES_MAX
 from pyraft_fast.errors import ConfigError
 
 TEMP_PREFIX = "__TEMP_"  # pyraft's name for a listed member whose id is not known yet

@@ -12,7 +12,7 @@ import os
 import re
 from typing import Final
 
-from pyraft_fast._limits import KIB
+from pyraft_fast._base.limits import KIB
 from pyraft_fast.errors import ConfigError
 
 BOM: Final = "\ufeff"

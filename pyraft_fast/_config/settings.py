@@ -16,21 +16,7 @@ from dataclasses import KW_ONLY, MISSING, dataclass, field, fields
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast import common
-from pyraft_fast._config.address import (
-    check_nid,
-    listed_members,
-    main_host,
-    other_members,
-    parse_address,
-    parse_binds,
-    parse_ensemble,
-    read_address,
-    split_list,
-    without_url,
-)
-from pyraft_fast._config.passwords import read_password_file, trim
-from pyraft_fast._config.syntax import Directive
-from pyraft_fast._limits import (
+from pyraft_fast._base.limits import (
     BULK_BYTES_MAX,
     CLIENTS_MAX,
     DATABASES_MAX,
@@ -47,6 +33,20 @@ from pyraft_fast._limits import (
     SLOW_LOG_MAX,
     SUBSCRIBER_BYTES_MAX,
 )
+from pyraft_fast._config.address import (
+    check_nid,
+    listed_members,
+    main_host,
+    other_members,
+    parse_address,
+    parse_binds,
+    parse_ensemble,
+    read_address,
+    split_list,
+    without_url,
+)
+from pyraft_fast._config.passwords import read_password_file, trim
+from pyraft_fast._config.syntax import Directive
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.read_level import parse_level
 

@@ -11,8 +11,8 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
+from pyraft_fast._base.limits import MIB, USERS_CHARS_MAX
 from pyraft_fast._config.passwords import BOM, read_text
-from pyraft_fast._limits import MIB, USERS_CHARS_MAX
 from pyraft_fast.errors import ConfigError
 
 FILE_BYTES_MAX: Final = MIB

@@ -27,7 +27,7 @@ from pyraft_fast._consensus.parent import ParentPipe, watch_parent
 from pyraft_fast._consensus.system import OS, ConsensusSystem
 from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._ipc.spawn import Ends, take_ends
-from pyraft_fast._platform import IS_LINUX, has_default_policy, set_batch
+from pyraft_fast._runtime.platform import IS_LINUX, has_default_policy, set_batch
 from pyraft_fast._storage.lock import HeldLock
 
 GC_THRESHOLDS: Final = (100_000, 20, 100)  # collect rarely: little here forms cycles

@@ -16,10 +16,10 @@ import contextlib
 import logging
 from typing import Final, NamedTuple, Protocol
 
+from pyraft_fast._base.limits import MIB, SNAPSHOTS_KEPT
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
-from pyraft_fast._limits import MIB, SNAPSHOTS_KEPT
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import ENDLESS_BYTES, Disk, opened

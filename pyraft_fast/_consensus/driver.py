@@ -22,6 +22,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._consensus.clock import ClusterClock
 from pyraft_fast._consensus.disk_space import DiskSpace
 from pyraft_fast._consensus.distance_watch import DistanceWatch
@@ -77,7 +78,6 @@ from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import APPEND_REPLY, MessageKind, merge_acks
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import PeerSettings, RaftWork, Role, SnapshotState, SoftState
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ProtocolError, StorageError, check
 
 TICK_SECONDS: Final = TICK_MS / 1000

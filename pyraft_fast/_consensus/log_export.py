@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._limits import APPEND_BYTES_MAX, APPEND_ENTRIES_MAX, MIB
+from pyraft_fast._base.limits import APPEND_BYTES_MAX, APPEND_ENTRIES_MAX, MIB
 from pyraft_fast._raft.log import EntryLog
 
 KEEP_SECONDS: Final = 30.0  # after the last request

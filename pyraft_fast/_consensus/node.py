@@ -15,6 +15,8 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._base.limits import ELECTION_TIMEOUT_MS_MAX, INCARNATION_MAX
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.call_watch import CallWatch
 from pyraft_fast._consensus.clock import ClusterClock
@@ -57,14 +59,12 @@ from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
 from pyraft_fast._ipc import pipe
-from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX, INCARNATION_MAX
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._native._ring import Ring
 from pyraft_fast._native._wire import Frame
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftConfig, Role
-from pyraft_fast._serialization import convert
 from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import (

@@ -14,9 +14,9 @@ import traceback
 from collections.abc import Callable
 from typing import Final, NoReturn, Protocol, cast
 
+from pyraft_fast._base.limits import MIB, PENDING_BYTES_MAX
 from pyraft_fast._consensus.transport.proposals import Proposal, new_proposal
 from pyraft_fast._ipc import pipe
-from pyraft_fast._limits import MIB, PENDING_BYTES_MAX
 from pyraft_fast.errors import ConfigError, ProtocolError, RaftException, StartError
 
 ORPHAN_SECONDS: Final = 0.5  # between checks of the parent's pid

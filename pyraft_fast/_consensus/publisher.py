@@ -23,6 +23,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from pyraft_fast._base.serialization import packb
 from pyraft_fast._native._entry import (
     ANY_SENDER,
     KIND_COMMANDS,
@@ -36,7 +37,6 @@ from pyraft_fast._native._entry import (
 from pyraft_fast._native._queues import Queue
 from pyraft_fast._native._ring import Ring
 from pyraft_fast._raft.log import EntryLog
-from pyraft_fast._serialization import packb
 from pyraft_fast.errors import broken, check
 
 READ_BYTES_MAX: Final = 4 * 1024 * 1024  # entries fetched from the log at once

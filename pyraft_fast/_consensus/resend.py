@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._consensus.parent import ParentPipe
 from pyraft_fast._consensus.transport.peers import PeerLinks
-from pyraft_fast._limits import MIB
 from pyraft_fast._raft.raft import Raft
 
 WAIT_SECONDS: Final = 0.05  # after another node refused a batch of ours

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._consensus.publisher import Publisher, SnapshotPlace
 from pyraft_fast._consensus.transport.frames import FetchHeader, FrameType
 from pyraft_fast._consensus.transport.snapshots import (
@@ -19,7 +20,6 @@ from pyraft_fast._consensus.transport.snapshots import (
 )
 from pyraft_fast._native._wire import encode_frame
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._serialization import convert
 from pyraft_fast.errors import StorageError
 
 

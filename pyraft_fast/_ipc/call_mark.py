@@ -10,9 +10,9 @@ import mmap
 import os
 from typing import Final, NamedTuple, TypeAlias
 
+from pyraft_fast._base.serialization import convert, packb
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._native._system import MARK_BYTES, CallMark
-from pyraft_fast._serialization import convert, packb
 
 KIND: Final = "running"
 PREFIX: Final = packb([KIND, 0, 0])[:-1]

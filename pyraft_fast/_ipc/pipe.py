@@ -18,9 +18,9 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias
 
 from msgspec import DecodeError, Struct, msgpack, structs
 
-from pyraft_fast._limits import KIB, PIPE_FRAME_BYTES_MAX
+from pyraft_fast._base.limits import KIB, PIPE_FRAME_BYTES_MAX
+from pyraft_fast._base.serialization import Unsigned, convert, one_of
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast._serialization import Unsigned, convert, one_of
 from pyraft_fast.errors import ProtocolError, broken
 
 PREFIX: Final = struct.Struct("<IB")

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from pyraft_fast._base.serialization import convert, packb
 from pyraft_fast._native._entry import unpackb
-from pyraft_fast._serialization import convert, packb
 
 KIND: Final = "ready"
 PREFIX: Final = packb([KIND, 0, 0, 0])[:-2]

@@ -12,8 +12,8 @@ from functools import partial
 from multiprocessing.connection import Connection
 from typing import Final, NoReturn
 
-from pyraft_fast._forked_child import ForkedChild
 from pyraft_fast._ipc.spawn import describe_exit
+from pyraft_fast._runtime.forked_child import ForkedChild
 
 ORPHAN_SECONDS: Final = 1.0  # beyond its limit, after which a call ends its child
 

@@ -27,10 +27,10 @@ from typing import Any, Final, NamedTuple
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 import msgspec
 
+from pyraft_fast._base.limits import MIB, RING_BYTES
 from pyraft_fast._ipc import boot
 from pyraft_fast._ipc.os_threads import popen
 from pyraft_fast._ipc.ring import Ring, make_wakeup
-from pyraft_fast._limits import MIB, RING_BYTES
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast.errors import ConfigError, StartError
 

@@ -16,10 +16,10 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final, NoReturn
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._ipc import spawn
 from pyraft_fast._ipc.call_mark import Memory, map_mark
 from pyraft_fast._ipc.sandbox import Sandbox
-from pyraft_fast._limits import MIB
 from pyraft_fast._native import _system
 from pyraft_fast._storage.disk import OS_DISK, Disk
 from pyraft_fast._storage.program_files import module_checksums

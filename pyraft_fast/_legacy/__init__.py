@@ -1,1 +1,1 @@
-"""Code that only clusters at older agreement levels run, and logs from those levels."""
+"""Code that only earlier releases need: their agreement levels, logs and module paths."""

@@ -17,10 +17,10 @@ from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.state.view import DataView
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._development import check_dev_folder, is_under_dev, report_sources
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._node.never_started import cancel_reminder
+from pyraft_fast._output.development import check_dev_folder, is_under_dev, report_sources
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.cluster.roles import LETTERS
 from pyraft_fast._server.process import forks, importing, startup
 from pyraft_fast._server.process.at_exit import stop_with_program

@@ -16,15 +16,15 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from typing import Final, Protocol
 
-from pyraft_fast._limits import (
+from pyraft_fast._base.limits import (
     LOG_CACHE_BYTES_MAX,
     LOG_RELEASED_BYTES_MIN,
 )
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._entry import KIND_CONFIG
 from pyraft_fast._native._queues import Numbers, Queue
 from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import broken, check
 
 UNKNOWN: Final = -1  # the term of an entry this node no longer has

@@ -25,8 +25,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from pyraft_fast._limits import ANCESTORS_MAX, INCARNATION_MAX, MEMBERS_MAX, TOMBSTONES_MAX
-from pyraft_fast._serialization import Unsigned, convert, packb, unpackb
+from pyraft_fast._base.limits import ANCESTORS_MAX, INCARNATION_MAX, MEMBERS_MAX, TOMBSTONES_MAX
+from pyraft_fast._base.serialization import Unsigned, convert, packb, unpackb
 from pyraft_fast.errors import MembershipError, ProtocolError, check
 
 VOTER: Final = "voter"

@@ -11,7 +11,7 @@ leader that has not heard from a majority for an election timeout steps down (th
 
 from __future__ import annotations
 
-from pyraft_fast._limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
+from pyraft_fast._base.limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
 from pyraft_fast._native._entry import ANY_SENDER
 from pyraft_fast._native._quorum import commit_index
 from pyraft_fast._native._wire import Message

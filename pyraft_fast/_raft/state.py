@@ -10,7 +10,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from pyraft_fast._limits import UNCOMMITTED_ENTRIES_MAX
+from pyraft_fast._base.limits import UNCOMMITTED_ENTRIES_MAX
 from pyraft_fast._native._wire import HardState, Message
 from pyraft_fast._raft.base import BaseState
 from pyraft_fast._raft.fitness import DiskProgress, Fitness

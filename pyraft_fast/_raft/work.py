@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, NamedTuple
 
-from pyraft_fast._limits import (
+from pyraft_fast._base.limits import (
     APPEND_BYTES_MAX,
     INFLIGHT_BYTES_MAX,
     INFLIGHT_MESSAGES_MAX,

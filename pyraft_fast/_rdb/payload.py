@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final
 
-from pyraft_fast._limits import LIBRARIES_BYTES_MAX
+from pyraft_fast._base.limits import LIBRARIES_BYTES_MAX
 from pyraft_fast._native._rdb import crc64
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._rdb.values import Value, read_value, skip_key_metadata

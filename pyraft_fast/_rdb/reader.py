@@ -13,7 +13,7 @@ import struct
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._limits import BULK_BYTES_MAX, MIB, VALUE_BYTES_MAX
+from pyraft_fast._base.limits import BULK_BYTES_MAX, MIB, VALUE_BYTES_MAX
 from pyraft_fast._native._rdb import unpack
 from pyraft_fast.errors import BadPayload
 

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Final, NamedTuple
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._config.passwords import read_bytes
-from pyraft_fast._limits import MIB
 from pyraft_fast.errors import ConfigError
 
 FILE_BYTES_MAX: Final = 4 * MIB

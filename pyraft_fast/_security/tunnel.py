@@ -13,7 +13,7 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from pyraft_fast._limits import KIB
+from pyraft_fast._base.limits import KIB
 from pyraft_fast._security.handshakes import PendingHandshakes
 
 BUFFER_BYTES: Final = 256 * KIB

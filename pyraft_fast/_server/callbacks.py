@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._ipc.os_threads import wait_for_thread
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 
 logger = get_logger(__name__)

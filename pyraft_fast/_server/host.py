@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 
 logger = get_logger(__name__)
 

@@ -23,7 +23,7 @@ import os
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, Protocol
 
-from pyraft_fast._platform import allocate, open_uncached, sync_data, sync_file
+from pyraft_fast._runtime.platform import allocate, open_uncached, sync_data, sync_file
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import NewerFile, StorageError
 

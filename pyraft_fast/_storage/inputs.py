@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import IO, Any, BinaryIO, Final
 
-from pyraft_fast._limits import MIB
-from pyraft_fast._platform import DESCRIPTORS
+from pyraft_fast._base.limits import MIB
+from pyraft_fast._runtime.platform import DESCRIPTORS
 from pyraft_fast.errors import DamagedFile, StorageError
 
 STDIN: Final = "-"

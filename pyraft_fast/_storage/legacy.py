@@ -17,7 +17,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple, TextIO
 
-from pyraft_fast._limits import LEGACY_BYTES_MAX
+from pyraft_fast._base.limits import LEGACY_BYTES_MAX
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import failing
 from pyraft_fast._storage.inputs import open_at_start

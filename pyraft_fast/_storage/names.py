@@ -43,7 +43,7 @@ from enum import Enum
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
-from pyraft_fast._limits import NID_BYTES_MAX
+from pyraft_fast._base.limits import NID_BYTES_MAX
 from pyraft_fast.errors import StorageError
 
 LOG = ".log"

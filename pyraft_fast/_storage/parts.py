@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._entry import StepDecoder, unpackb
-from pyraft_fast._thresholds import thresholds
 
 NO_DEPTH: Final = -1
 

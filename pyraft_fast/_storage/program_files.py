@@ -18,7 +18,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Final
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._storage.disk import Disk, read_file, replace_file
 

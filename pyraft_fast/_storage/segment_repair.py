@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk, failed, read_exactly, write_all
 from pyraft_fast._storage.reader import OpenSegment

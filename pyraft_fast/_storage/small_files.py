@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._native._entry import crc32c
-from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._storage.disk import OS_DISK, Disk, opened, read_file, replace_file, write_all
 from pyraft_fast.errors import RaftException
 

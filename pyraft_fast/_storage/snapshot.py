@@ -25,7 +25,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
 from typing import Any, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
-from pyraft_fast._limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT
+from pyraft_fast._base.limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT
+from pyraft_fast._base.serialization import convert, packb, unpackb
 from pyraft_fast._native._entry import (
     HEADER_SIZE,
     KIND_CHUNK,
@@ -39,7 +40,6 @@ from pyraft_fast._native._entry import (
     seal,
     verify,
 )
-from pyraft_fast._serialization import convert, packb, unpackb
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import (
     OS_DISK,

@@ -34,7 +34,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from pyraft_fast import _serialization
+from pyraft_fast._base import serialization
 from pyraft_fast._native._entry import (
     HEADER_SIZE,
     KIND_COMMANDS,
@@ -124,7 +124,7 @@ def padded(length: int) -> int:
 def encode_head(head: Head) -> bytes:
     """Encode and pad the SEGMENT record."""
     identity = head.identity
-    payload = _serialization.packb(
+    payload = serialization.packb(
         {
             "magic": MAGIC,
             "version": VERSION,
@@ -154,7 +154,7 @@ def decode_head(data: bytes) -> tuple[Head, int]:
     if found.kind != KIND_SEGMENT:
         raise StorageError("it does not begin with a segment record")
     try:
-        values: Any = _serialization.unpackb(data[HEADER_SIZE : found.length])
+        values: Any = serialization.unpackb(data[HEADER_SIZE : found.length])
         if values["magic"] != MAGIC:
             raise StorageError("it is not a log of this program")
         if values["version"] != VERSION:

@@ -16,11 +16,11 @@ import time
 from collections.abc import Sequence
 from typing import Final, TextIO
 
+from pyraft_fast._base.limits import GROUPS_MAX
 from pyraft_fast._config.address import check_nid, parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._consensus.log.rescue import Survivor
-from pyraft_fast._limits import GROUPS_MAX
 from pyraft_fast._server.sharding.launcher import folder_of
 from pyraft_fast._server.sharding.siblings import PORT_STEP, shifted
 from pyraft_fast._storage.lock import lock_folder

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
 from pyraft_fast._config.flags import tool_parser
-from pyraft_fast._progress import ProgressLine
+from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
     add_client_flags,

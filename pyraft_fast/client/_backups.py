@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from pyraft_fast._progress import ProgressLine, size_of
+from pyraft_fast._output.progress import ProgressLine, size_of
 from pyraft_fast.errors import RaftException, StorageError
 
 POLL_SECONDS: Final = 0.05  # while the node writes its snapshot

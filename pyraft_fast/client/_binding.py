@@ -23,7 +23,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast._config.address import Address
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import TryAgain
 
 logger = get_logger(__name__)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._config.address import Address, parse_address
-from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast.errors import CommandError
 

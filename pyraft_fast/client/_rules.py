@@ -19,15 +19,15 @@ from itertools import chain, cycle
 from math import inf
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._base.limits import ARGC_MAX, COMMAND_BYTES_MAX
+from pyraft_fast._base.refusals import is_machine_redirection, redirection
 from pyraft_fast._calling.failures import failure_of, failures_with
 from pyraft_fast._calling.operation import READ, CommandKind, Operation
 from pyraft_fast._calling.sessions import ClusterClock, Sessions, farewells
 from pyraft_fast._commands.envelope import unwrap_answer
 from pyraft_fast._config.address import Address
-from pyraft_fast._limits import ARGC_MAX, COMMAND_BYTES_MAX
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._resp import encode_command
-from pyraft_fast._refusals import is_machine_redirection, redirection
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.client._addresses import read_members
 from pyraft_fast.client._binding import IDENTIFY, ClusterBinding, KnownCluster, NodeIdentity
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._config.address import Address
-from pyraft_fast._progress import ProgressLine
+from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._census import investigate
@@ -269,7 +269,10 @@ def snapshot_through(
     client: BaseClient, machine: type[M], others: Iterable[type[Machine]]
 ) -> AbstractContextManager[M]:
     """Fetch and load a backup. That takes a client of its own, which stays with one node."""
-    from pyraft_fast._snapshots import read_copy, spooled  # most clients never need the stores
+    from pyraft_fast._calling.snapshots import (  # most clients never need the stores
+        read_copy,
+        spooled,
+    )
 
     own = Client.__new__(Client)
     own.timeout, own.silence, own._cluster = client.timeout, client.silence, client._cluster.twin()

@@ -8,13 +8,13 @@ from itertools import chain, repeat
 from types import SimpleNamespace
 from typing import Any
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, with_words
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from pyraft_fast._native._elements import keys_at
-from pyraft_fast._redaction import REDACTED, SECRET_NAME, without_secret_values
+from pyraft_fast._output.redaction import REDACTED, SECRET_NAME, without_secret_values
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Shape

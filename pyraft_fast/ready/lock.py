@@ -16,7 +16,7 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, Final
 
-from pyraft_fast._platform import steady_seconds
+from pyraft_fast._runtime.platform import steady_seconds
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,

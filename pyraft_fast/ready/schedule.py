@@ -22,7 +22,7 @@ from functools import lru_cache
 from typing import Final
 
 from pyraft_fast._commands.state import rules
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table

@@ -8,11 +8,11 @@ from __future__ import annotations
 from random import Random
 from typing import Any, Final
 
+from pyraft_fast._base.serialization import packb
 from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
 from pyraft_fast._ipc.readiness import CANDIDACY_PREFIX, KEEP_LEAD, PREFIX
 from pyraft_fast._ipc.system import SEED_BYTES
 from pyraft_fast._native import _entry
-from pyraft_fast._serialization import packb
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest
 from pyraft_fast.errors import ClusterDown, MembershipError, RaftException
 from pyraft_fast.testing._entries import Checkpoint, RecordedEntries

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
-from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._storage.parts import hashable
 from pyraft_fast._tools.replay.differences import Held
 from pyraft_fast.errors import RaftException

@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, Phase, Verbosity, find, given, seed, setting
 from hypothesis import strategies as st
 from hypothesis.errors import NoSuchExample, Unsatisfiable
 
-from pyraft_fast._refusals import UnknownCommand
+from pyraft_fast._base.refusals import UnknownCommand
 from pyraft_fast.errors import CommandError, HandlerError, RaftException
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of

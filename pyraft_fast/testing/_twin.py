@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
-from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast.testing._breakpoints import skipping_breakpoints
 
 END: Final = b""

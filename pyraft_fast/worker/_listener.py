@@ -13,14 +13,14 @@ import threading
 import time
 from typing import Any, Final
 
+from pyraft_fast._base.limits import LEADERLESS_SECONDS_MAX
 from pyraft_fast._commands.acl.users import DEFAULT, Users
 from pyraft_fast._commands.admin.info import REDIS_VERSION
 from pyraft_fast._commands.admin.passwords import authenticate, greet, no_auth
 from pyraft_fast._commands.gate import WAIT, Caller, Signature, signature_of
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import http_error, is_http, unknown_command
-from pyraft_fast._limits import LEADERLESS_SECONDS_MAX
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import Loading, NoPerm, RaftException, failure_of_handler
 from pyraft_fast.protocol.replies import BYPASS, CONTROLS, Map, Status
 from pyraft_fast.protocol.resp import resp_io

@@ -23,7 +23,7 @@ from urllib.request import urlopen
 import pytest
 from redis import RedisError
 
-from pyraft_fast._thresholds import thresholds
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._tools.data.archive import Archive
 from pyraft_fast._tools.data.archive_metrics import LAG, LOSS
 from pyraft_fast._tools.data.survey import FUTURE_INDEX

@@ -7,8 +7,8 @@ import signal
 import threading
 from pathlib import Path
 
-from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
-from pyraft_fast._progress import ProgressLine
+from pyraft_fast._base.limits import SNAPSHOT_CHUNK_BYTES
+from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._tools.data.download import write_file
 from pyraft_fast.client import Client
 from pyraft_fast.client._backups import fetch

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from pyraft_fast._limits import BACKUPS_MAX
+from pyraft_fast._base.limits import BACKUPS_MAX
 from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, Cluster, Node, eventually
 from tests.e2e.redis_source import everything, fill
 from tests.e2e.redis_source import source as source

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import redis
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._native._memory import knows_allocators
 from tests.e2e.cluster import cluster, eventually
 

@@ -9,7 +9,7 @@ from uuid import UUID, uuid4
 import pytest
 
 from pyraft_fast import Machine, Node, Table, converts, read, write
-from pyraft_fast._thresholds import thresholds
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast.errors import TryAgain
 from tests.e2e.cluster import eventually, free_port
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from tests.e2e.cluster import Cluster, Node, cluster, eventually
 
 FULL = (redis.OutOfMemoryError,)  # until a node has measured its memory again

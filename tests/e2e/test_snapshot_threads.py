@@ -43,13 +43,13 @@ provider.get_meter("shop").create_counter("orders").add(1)
 snapshot.parent_watch = lambda: wait_for_log_line  # before each record, as if the data were large
 """
 CLOSING_DESCRIPTORS = """
-from pyraft_fast import _fork
+from pyraft_fast._runtime import fork
 
 def close_all_but(kept):
     os.closerange(3, kept)
     os.closerange(kept + 1, 1000)
 
-_fork.release_all_but = close_all_but
+fork.release_all_but = close_all_but
 """
 GEVENT = "from gevent import monkey; monkey.patch_all()" + RUN
 

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable
 from random import Random
 
-from pyraft_fast._limits import MEMBERS_MAX
+from pyraft_fast._base.limits import MEMBERS_MAX
 from pyraft_fast._native import _quorum
 from pyraft_fast._native._queues import Numbers
 from tests.fuzz.command import run

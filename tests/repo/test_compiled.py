@@ -16,12 +16,13 @@ from typing import Final
 import pytest
 
 import tests
+from ext.building.modules import read_modules
 from tests import ROOT
 from tests.support.samples import IS_LONG
 from tests.support.sources import PACKAGE, PYTHON, nodes_of
 
 SUFFIX: Final = sysconfig.get_config_var("EXT_SUFFIX")  # other Pythons may have built here too
-SOURCES: Final = sorted(tests.BY_MYPYC)
+SOURCES: Final = [ROOT / module.source for module in read_modules() if module.compiler == "mypyc"]
 TYPED: Final = sorted(  # one per Cython module
     path for path in (ROOT / "pyraft_fast").rglob("*.pxd") if path.parent.name != "_native"
 )
@@ -41,6 +42,11 @@ def run(*words: str, **more: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+def test_every_cython_source_is_listed() -> None:
+    listed = {ROOT / module.source for module in read_modules() if module.compiler != "mypyc"}
+    assert listed == {*ROOT.glob("ext/*/*.pyx"), *(path.with_suffix(".py") for path in TYPED)}
+
+
 def test_nodes_run_what_is_compiled() -> None:
     paths = [path.relative_to(ROOT).with_suffix("") for path in (*SOURCES, *TYPED)]
     names = [".".join(path.parts) for path in paths]
@@ -54,7 +60,7 @@ def test_compiled_modules_are_not_older_than_their_sources() -> None:
     built = min(path.stat().st_mtime for path in (ROOT / "pyraft_fast").rglob(f"_*__mypyc{SUFFIX}"))
     folders = {path.parent for path in SOURCES}
     known = [path for folder in folders for path in folder.glob("*.py")]  # constants are inlined
-    known.append(ROOT / "pyraft_fast" / "_limits.py")
+    known.append(ROOT / "pyraft_fast" / "_base/limits.py")
     late = [path.name for path in known if path.stat().st_mtime > built]
     for path in TYPED:
         made = path.with_suffix(SUFFIX)

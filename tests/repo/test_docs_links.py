@@ -80,7 +80,7 @@ def test_mistakes_are_found(tmp_path: Path) -> None:
     page.write_text(
         "# What `it` does\n"
         "[a](#what-it-does) [b](gone.md) [c](internals.md#comment) `call[d](e)`\n"
-        "`_raft/raft.py` `core/gone.py` `gone/raft.py` `_limits.py` `gone.py` `tests/gone`\n"
+        "`_raft/raft.py` `core/gone.py` `gone/raft.py` `_base/limits.py` `gone.py` `tests/gone`\n"
         "```sh\n# comment\npython -m tests.sim\npython -m tests.gone\n```\n"
     )
     assert broken_links(page) == ["gone.md", "internals.md#comment"]

@@ -91,7 +91,11 @@ INTERNALS = {
     "private names of asyncio": Internal(
         r"\basyncio(\.\w+)*(\.| import )_[a-z]",
         None,
-        {"_asyncio_internals.py": "machines see no event loop, and frameworks await their calls"},
+        {
+            "_runtime/asyncio_internals.py": (
+                "machines see no event loop, and frameworks await their calls"
+            )
+        },
     ),
     "private functions of CPython": Internal(
         r"\b_Py(?!Bytes_Resize)[A-Z_]\w+\(",  # that one is documented
@@ -112,7 +116,7 @@ INTERNALS = {
         r"\b(_getframe|_current_frames|currentframe|inspect\.stack|f_locals|gi_frame)\b",
         None,
         {
-            "_development.py": "the message about a skipped breakpoint names its line",
+            "_output/development.py": "the message about a skipped breakpoint names its line",
             "_server/process/importing.py": "a dedicated process knows which module to import",
             "_server/stage/watchdog.py": "it names a slow command's line, and spares a debugger",
             "future.py": "a future shows where it waits, as a coroutine does",

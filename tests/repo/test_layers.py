@@ -16,10 +16,7 @@ from tests import ROOT
 from tests.e2e.cluster import free_port
 from tests.support.sources import PACKAGE, PYTHON, imports, nodes_of
 
-BASE = {"errors", "future", "read_level", "_compiled", "_limits", "_native", "_version"}
-BASE |= {"_fork", "_loggers", "_moved", "_platform", "_progress", "_serialization"}
-BASE |= {"_asyncio_internals", "_forked_child", "_refusals", "_signatures", "_thread_pools"}
-BASE |= {"_development", "_redaction", "_thresholds"}
+BASE = {"errors", "future", "read_level", "_base", "_native", "_output", "_runtime", "_version"}
 SERVER = {"_commands", "_config", "_ipc", "_rdb", "_security", "_storage", "protocol"}
 
 # Each layer, and the other layers that it may import besides BASE. A module belongs to the layer
@@ -40,9 +37,9 @@ LAYERS: dict[str, set[str]] = {
     "worker": {"_commands", "protocol"},
     "machines": {"_commands", "protocol", "worker"},
     "ready": {"_commands", "machines"},  # as any program could write them, but for the levels
-    "_snapshots": {"_commands", "_ipc", "_storage", "machines"},
+    "_calling.snapshots": {"_commands", "_ipc", "_storage", "machines"},
     "_calling": {"_commands", "_config", "_ipc", "machines", "protocol"},
-    "client": {"_calling", "_commands", "_config", "_snapshots", "machines", "protocol"},
+    "client": {"_calling", "_commands", "_config", "_calling.snapshots", "machines", "protocol"},
     "_server": SERVER | {"_calling", "_server.sharding", "common", "worker"},
     "_server.sharding": SERVER - {"_ipc"} | {"_calling"},  # the server gives it a replica
     "_server.relay": SERVER | {"_calling", "_server", "machines"},
@@ -53,8 +50,8 @@ LAYERS: dict[str, set[str]] = {
     | {"_server", "_server.relay", "_server.tasks", "_server.web"},
     "node": {"_calling", "_commands", "_config", "_node", "log", "machines", "worker"}
     | {"_server", "_server.tasks", "_server.zookeeper"},
-    "_deferred": {"node"},
-    "raft": {"_commands", "_config", "_config.files", "_deferred", "_storage", "common"}
+    "_node.deferred": {"node"},
+    "raft": {"_commands", "_config", "_config.files", "_node.deferred", "_storage", "common"}
     | {"_node", "_server", "_server.sharding", "machines", "node", "protocol"},
     "log": {"_storage"},
     "resp": {"protocol"},
@@ -63,9 +60,9 @@ LAYERS: dict[str, set[str]] = {
     "_tools": set(),
     "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
     "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"}
-    | {"_consensus", "_snapshots", "_storage", "machines"},
+    | {"_consensus", "_calling.snapshots", "_storage", "machines"},
     "_tools.data": SERVER
-    | {"_snapshots", "machines"}
+    | {"_calling.snapshots", "machines"}
     | {"_server", "_server.sharding", "_server.zookeeper", "_tools.replay", "client", "worker"},
     "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"},
@@ -76,7 +73,16 @@ LAYERS: dict[str, set[str]] = {
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
     "run_raft": {"cli"},
     "__main__": {"cli"},
-    "__init__": {"_commands", "_server.tasks", "_snapshots", "machines", "node", "raft", "resp"},
+    "__init__": {
+        "_commands",
+        "_server.tasks",
+        "_calling.snapshots",
+        "machines",
+        "node",
+        "raft",
+        "resp",
+    }
+    | {"_legacy"},
 }
 
 # Within these packages, a folder or module imports only those before it.

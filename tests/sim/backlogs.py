@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.script_limits import BASE_STEPS
-from pyraft_fast._thresholds import thresholds
 from tests.sim.kinds import Client, Kind
 
 JOBS: Final = 300

@@ -20,11 +20,11 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
-from pyraft_fast import _limits
+from pyraft_fast._base import limits
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast._server.process.engine import CHILD_STOP_SHARE, STOP_SECONDS
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.future import Future
 from pyraft_fast.node import RaftNode
@@ -38,15 +38,15 @@ SEED: Final = "PYRAFT_FAST_SCENARIO_SEED"  # decides delays and election timeout
 WAIT_SECONDS: Final = 10.0
 STEP_SECONDS: Final = 0.001  # `run_until` notices within this time that its condition holds
 POLL_SECONDS: Final = 0.02  # the same for a condition that sends commands
-SEGMENT_BYTES: Final = 64 * _limits.KIB  # the shipped size takes long to fill with zeros
+SEGMENT_BYTES: Final = 64 * limits.KIB  # the shipped size takes long to fill with zeros
 # Quick disks, and a network that takes 0.1 to 0.5 ms and loses nothing.
 SHAPE: Final = Shape(
     disk_delay=(0.0002, 0.001),
     delay=0.0002,
     jitter=0.0001,
     answer_seconds=ANSWER_SECONDS,
-    chunk_bytes=_limits.SNAPSHOT_CHUNK_BYTES,
-    read_bytes=64 * _limits.KIB,
+    chunk_bytes=limits.SNAPSHOT_CHUNK_BYTES,
+    read_bytes=64 * limits.KIB,
     late_seconds=0.0001,
 )
 

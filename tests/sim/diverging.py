@@ -13,9 +13,9 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._base.limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._consensus.transport import snapshots
-from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
 from pyraft_fast.future import Future

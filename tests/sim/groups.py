@@ -17,12 +17,12 @@ from functools import partial
 from random import Random
 from unittest.mock import patch
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.sharding import agent, chunks, edits, links, mover
 from pyraft_fast._server.sharding.slots import ALL
 from pyraft_fast._server.sharding.state import FROZEN
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ReplyError
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge
 from tests.sim import checks, group_handlers, lines, machine, patches, programs, run

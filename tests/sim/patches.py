@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state import footprint
 from pyraft_fast._consensus import disk_space, node
 from pyraft_fast._consensus.log import recovery
@@ -33,7 +34,6 @@ from pyraft_fast._server.stage import stage
 from pyraft_fast._server.writes import flow, propose
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ClusterDown
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, seats, znodes

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.dialer import CONNECT_SECONDS_MAX
@@ -21,7 +22,6 @@ from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.work import Role
 from pyraft_fast._storage import snapshot
-from pyraft_fast._thresholds import thresholds
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, features, patches
 from tests.sim.archives import Archive

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 from uuid import uuid4
 
 from pyraft_fast import converts
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._versions import driver, migration
 from tests.sim.kinds import Client, Kind

@@ -2,6 +2,6 @@
 
 import pytest
 
-from pyraft_fast._platform import IS_LINUX
+from pyraft_fast._runtime.platform import IS_LINUX
 
 LINUX_ONLY = pytest.mark.skipif(not IS_LINUX, reason="this build avoids the calls of Linux")

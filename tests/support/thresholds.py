@@ -1,9 +1,9 @@
-"""Makes little data take the paths of large and old data; see `pyraft_fast/_thresholds.py`."""
+"""Makes little data take the paths of large and old data; see `pyraft_fast/_base/thresholds.py`."""
 
 from contextlib import contextmanager
 from random import Random
 
-from pyraft_fast._thresholds import ReplicatedThresholds, Thresholds, thresholds
+from pyraft_fast._base.thresholds import ReplicatedThresholds, Thresholds, thresholds
 
 SHIPPED = {name: getattr(Thresholds, name) for name in dir(Thresholds) if name[0] != "_"}
 REPLICATED = {name for name in SHIPPED if hasattr(ReplicatedThresholds, name)}
@@ -61,4 +61,4 @@ def using(values):
 def as_source(values):
     """Lines for the top of a program that set these thresholds in its serving process."""
     lines = [f"thresholds.{name} = {value}\n" for name, value in values.items()]
-    return "".join(["from pyraft_fast._thresholds import thresholds\n", *lines])
+    return "".join(["from pyraft_fast._base.thresholds import thresholds\n", *lines])

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from pyraft_fast import Machine, write
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from tests.sim.cluster import Cluster
 from tests.support.sources import PYTHON
 
@@ -44,7 +44,7 @@ def test_a_line_names_the_function_that_has_logged_it(caplog) -> None:
 
 def test_the_product_takes_no_other_loggers() -> None:
     takers = [path.name for path in PYTHON if re.search(r"getLogger\([^)]", path.read_text())]
-    assert takers == ["_loggers.py"]
+    assert takers == ["_output/loggers.py"]
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

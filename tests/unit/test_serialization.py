@@ -1,4 +1,4 @@
-"""The msgpack package behind `_serialization` takes and gives exactly what the log's codec does."""
+"""The msgpack package behind `serialization` takes and gives exactly what the log's codec does."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from typing import Any
 import msgpack
 import pytest
 
-from pyraft_fast import _serialization
-from pyraft_fast._limits import NESTING_MAX
+from pyraft_fast._base import serialization
+from pyraft_fast._base.limits import NESTING_MAX
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._native import _entry
-from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ProtocolError
 
 
@@ -111,7 +111,7 @@ def test_nesting_is_limited(wrap: Callable[[Any], Any]) -> None:
 
 
 def test_size_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_serialization, "RECORD_BYTES_MAX", 100)
+    monkeypatch.setattr(serialization, "RECORD_BYTES_MAX", 100)
     assert len(packb(bytes(98))) == 100
     with pytest.raises(CommandError, match="at most 100 bytes"):
         packb(bytes(99))

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from pyraft_fast._base.limits import USERS_MAX
 from pyraft_fast._commands.acl.user import NO_NAME, Knows, User, hash_of, knows_all, merged
 from pyraft_fast._commands.acl.users import DEFAULT
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._config.syntax import Directive, read_acl_file
-from pyraft_fast._limits import USERS_MAX
 from pyraft_fast.errors import CommandError
 
 ALL_DATABASES: Final = "alldbs"  # Valkey writes it for every user; here it always holds

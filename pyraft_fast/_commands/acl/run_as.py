@@ -13,6 +13,7 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
+from pyraft_fast._base.limits import USER_CHARS_MAX
 from pyraft_fast._commands.acl.refusals import refused, refused_in_script
 from pyraft_fast._commands.acl.user import OPTION, Denial, User, knows_all
 from pyraft_fast._commands.acl.users import Users
@@ -20,7 +21,6 @@ from pyraft_fast._commands.growth import of_wrapped
 from pyraft_fast._commands.spec import ADMIN, SPECS, Commands, built_in
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, arity_error
-from pyraft_fast._limits import USER_CHARS_MAX
 from pyraft_fast.errors import CommandError, NoPerm, RaftException
 
 COMMANDS: Final = Commands("scripting")

@@ -11,6 +11,7 @@ from __future__ import annotations
 import hashlib
 from typing import Any, Final
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import NodeInfo, is_down, is_removed, split_addr
@@ -22,7 +23,6 @@ from pyraft_fast._commands.words import (
     option,
     raw,
 )
-from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status, Verbatim

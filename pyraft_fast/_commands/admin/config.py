@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from copy import copy
 from typing import Any, Final
 
+from pyraft_fast._base.limits import SCRIPT_STEPS_MAX
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.parameters import (
@@ -26,7 +27,6 @@ from pyraft_fast._commands.words import (
     syntax_error,
 )
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
-from pyraft_fast._limits import SCRIPT_STEPS_MAX
 from pyraft_fast._security.files import check_change
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.future import Future

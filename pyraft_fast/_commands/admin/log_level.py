@@ -6,7 +6,7 @@ import logging
 from typing import Final
 
 from pyraft_fast._config.settings import redis_choice
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 
 NAME: Final = "loglevel"
 # Redis' names and those of -loglevel. CONFIG GET shows the first name for a level.

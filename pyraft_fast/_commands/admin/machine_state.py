@@ -13,12 +13,12 @@ from typing import Any, Final
 
 import msgspec
 
+from pyraft_fast._base.limits import KIB
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import ADMIN, Commands
 from pyraft_fast._commands.words import Words, option, positive, syntax_error
-from pyraft_fast._limits import KIB
 from pyraft_fast._native._elements import keys_at
-from pyraft_fast._redaction import MASK
+from pyraft_fast._output.redaction import MASK
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("cluster")

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.footprint import POOLS_PER_SECOND, table_bytes
@@ -19,7 +20,6 @@ from pyraft_fast._commands.words import (
     syntax_error,
 )
 from pyraft_fast._config.settings import NO_EVICTION
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._memory import release
 from pyraft_fast._native._raw_text import RawText

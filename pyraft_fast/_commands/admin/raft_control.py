@@ -20,6 +20,7 @@ import json
 import time
 from typing import Final
 
+from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.shutdown import shut_down_safely, siblings_of
 from pyraft_fast._commands.spec import (
@@ -45,7 +46,6 @@ from pyraft_fast._commands.words import (
     subcommand_error,
     syntax_error,
 )
-from pyraft_fast._limits import EXPORTED_OUTCOMES_MAX
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status

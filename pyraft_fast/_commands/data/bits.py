@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._base.limits import BULK_BYTES_MAX
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import find_string, overwrite, shown, size_for_write
 from pyraft_fast._commands.notifications import events
@@ -17,7 +18,6 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
-from pyraft_fast._limits import BULK_BYTES_MAX
 from pyraft_fast._native._keyspace import StringView
 from pyraft_fast.errors import CommandError
 

@@ -11,6 +11,7 @@ from contextlib import suppress
 from io import BytesIO
 from typing import Any, Final
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.keys import type_name
 from pyraft_fast._commands.data.records import (
@@ -44,7 +45,6 @@ from pyraft_fast._rdb.values import (
     Value,
 )
 from pyraft_fast._rdb.writer import write_stream
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status

@@ -8,6 +8,7 @@ from fractions import Fraction
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import costs, longdouble, trigonometry
 from pyraft_fast._commands.data.geo_nearest import nearest
 from pyraft_fast._commands.data.geohash import (
@@ -29,7 +30,6 @@ from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.types import SortedSet
 from pyraft_fast._commands.words import Handler, Reply, Words, integer, number, option, syntax_error
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY, Digits
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 import heapq
 import math
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.geohash import Area, decode, distance_within, least_distance
 from pyraft_fast._commands.types import SortedSet
-from pyraft_fast._thresholds import thresholds
 
 
 def nearest(

@@ -15,13 +15,13 @@ import struct
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words, raw
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._hll import (
     encode_dense,
     histogram,

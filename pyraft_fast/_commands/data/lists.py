@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, Final
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.noop import missing, nothing
@@ -40,7 +41,6 @@ from pyraft_fast._commands.words import (
 from pyraft_fast._native._elements import places_of
 from pyraft_fast._native._keyspace import PackedList
 from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 

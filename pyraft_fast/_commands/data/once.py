@@ -35,6 +35,7 @@ from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._base.limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import (
     COMMAND_AT,
@@ -53,7 +54,6 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, unpinned
 from pyraft_fast._commands.state.rules import HASHED_REPEATS, PACKED_REPEATS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, arity_error, integer
-from pyraft_fast._limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import (
     SURELY_NOT,

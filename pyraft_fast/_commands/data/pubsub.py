@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from pyraft_fast._base.limits import FORWARD_BYTES_MAX
 from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED, Channels, Query
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Reply, Words, arity_error, cited, option, subcommand_error
-from pyraft_fast._limits import FORWARD_BYTES_MAX
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status

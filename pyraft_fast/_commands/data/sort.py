@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._base.limits import COMMAND_BYTES_MAX, MIB
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.notifications import events
@@ -25,7 +26,6 @@ from pyraft_fast._commands.words import (
     syntax_error,
 )
 from pyraft_fast._commands.words import text as text_of
-from pyraft_fast._limits import COMMAND_BYTES_MAX, MIB
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("generic")

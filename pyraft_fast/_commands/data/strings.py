@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from pyraft_fast._base.limits import BULK_BYTES_MAX
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import longdouble
 from pyraft_fast._commands.data.expiry import TIME_UNITS, deadline_of
 from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
@@ -33,11 +35,9 @@ from pyraft_fast._commands.words import (
     syntax_error,
     text,
 )
-from pyraft_fast._limits import BULK_BYTES_MAX
 from pyraft_fast._native._keyspace import StringView, enum_value, raw_string
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("string")

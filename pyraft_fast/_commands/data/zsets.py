@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.picks import pick_places
 from pyraft_fast._commands.noop import has_none, missing
@@ -34,7 +35,6 @@ from pyraft_fast._commands.words import (
 )
 from pyraft_fast._native._keyspace import PackedSortedSet
 from pyraft_fast._native._resp import float_digits
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
 

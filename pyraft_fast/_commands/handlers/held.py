@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._keyspace import Keyspace
-from pyraft_fast._thresholds import thresholds
 
 
 class HeldContainer:

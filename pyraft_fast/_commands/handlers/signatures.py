@@ -22,7 +22,7 @@ from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.spec import READ, SPECS, WRITE, HandlerT, declared, mark
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys
 from pyraft_fast._commands.words import Words
-from pyraft_fast._signatures import signature_of
+from pyraft_fast._runtime.signatures import signature_of
 
 KEY_MARK: Final = "the name of a key"
 Key: TypeAlias = Annotated[str, KEY_MARK]

@@ -15,10 +15,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.lua.sizes import count_elements, weigh
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import TreeNode
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._keyspace import StringView
 

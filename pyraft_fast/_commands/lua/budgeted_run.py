@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._base.limits import REPLY_BYTES_MAX, SCRIPT_GROWN_MEMORY_BYTES_MAX
+from pyraft_fast._base.refusals import is_reply_too_long
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.data.costs import size_of
 from pyraft_fast._commands.lua.budget import Budget
@@ -17,10 +19,8 @@ from pyraft_fast._commands.state.script_limits import (
 )
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
-from pyraft_fast._limits import REPLY_BYTES_MAX, SCRIPT_GROWN_MEMORY_BYTES_MAX
 from pyraft_fast._native._raw_text import RawText, ValueFilter
 from pyraft_fast._native._resp import encode_within
-from pyraft_fast._refusals import is_reply_too_long
 from pyraft_fast.errors import RaftException
 
 GRANT_STEPS_MIN: Final = 50_000  # smaller amounts add up first, which spares short scripts the call

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
+from pyraft_fast._base.refusals import CompileError
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.lua.scripts import arguments_of, run
@@ -26,7 +27,6 @@ from pyraft_fast._commands.words import (
     text,
 )
 from pyraft_fast._rdb.payload import dump_libraries
-from pyraft_fast._refusals import CompileError
 from pyraft_fast.errors import CommandError, NotBusy, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 

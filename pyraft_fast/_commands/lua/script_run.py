@@ -28,7 +28,7 @@ from pyraft_fast._commands.words import (
     Handler,
     Words,
 )
-from pyraft_fast._compiled import mypyc_attr
+from pyraft_fast._runtime.compiled import mypyc_attr
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 

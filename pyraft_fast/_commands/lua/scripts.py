@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from pyraft_fast._base.limits import MIB, SCRIPTS_BYTES_MAX
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.gate import out_of_memory
@@ -33,8 +34,7 @@ from pyraft_fast._commands.words import (
 )
 from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
 from pyraft_fast._legacy.rules import ISOLATED_SCRIPTS
-from pyraft_fast._limits import MIB, SCRIPTS_BYTES_MAX
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import (
     CommandError,
     NoScript,

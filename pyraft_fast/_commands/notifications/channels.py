@@ -10,8 +10,8 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol
 
+from pyraft_fast._base.limits import HELD_MESSAGES_MAX, PATTERN_STEPS_MAX
 from pyraft_fast._commands.words import raw
-from pyraft_fast._limits import HELD_MESSAGES_MAX, PATTERN_STEPS_MAX
 from pyraft_fast._native._glob import Glob
 from pyraft_fast._native._resp import encode_into
 from pyraft_fast.errors import CommandError

@@ -21,8 +21,8 @@ from pyraft_fast._commands.state.interfaces import Database, Key
 from pyraft_fast._commands.types import RedisSet, SortedSet, Stream
 from pyraft_fast._commands.words import Handler, Words, raw
 from pyraft_fast._config.settings import EVENTS
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.protocol.replies import NIL_ARRAY
 
 logger = get_logger(__name__)

@@ -21,7 +21,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
 LEVEL: Final = 10  # the highest level that this release supports

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Any
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.words import count_of
 from pyraft_fast._native._hll import encode_sparse
 from pyraft_fast._rdb.payload import is_empty, restore_libraries, restore_value
 from pyraft_fast._rdb.values import Value
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 
 

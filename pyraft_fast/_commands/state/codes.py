@@ -18,6 +18,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.stream_codes import (
     at_once,
     freeze_stream,
@@ -39,7 +40,6 @@ from pyraft_fast._native._keyspace import enum_value
 from pyraft_fast._native._raw_text import RawText, decode_raw, make_raw
 from pyraft_fast._native._scalars import decode_scalar, encode_scalar, is_tagged_scalar
 from pyraft_fast._native._snapshot import learn_layouts
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, StorageError
 
 ABSENT: Final = 0  # a deadline without a key

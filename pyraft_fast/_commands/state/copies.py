@@ -10,9 +10,9 @@ import copy
 from collections.abc import Callable, Sized
 from typing import Any, Final
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream
 from pyraft_fast._native import _keyspace
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._plain import Encoded

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
+from pyraft_fast._base.limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.full_checks import FullChecks
@@ -26,7 +27,6 @@ from pyraft_fast._commands.state.scans import ScannedDatabase, Scans
 from pyraft_fast._commands.state.watches import Watches
 from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import int32
-from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast._native._keyspace import DigestedCommand, Outcome
 from pyraft_fast.errors import CommandError, StorageError
 

@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._memory import allocated_bytes, release
 
 USED_BYTES_MIN: Final = 64 * 1024  # never 0, so that `maxmemory 1` refuses writes as in Redis

@@ -20,7 +20,6 @@ from pyraft_fast._commands.state.handler_warnings import SHARED_PART, HandlerWar
 from pyraft_fast._commands.state.interfaces import Database, Key
 from pyraft_fast._commands.state.pruning import prune_value, with_texts
 from pyraft_fast._commands.state.unstorable import SHOWN_MAX, snapshot_fault
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import (
     FullCheck,
     Outcome,
@@ -29,6 +28,7 @@ from pyraft_fast._native._keyspace import (
     separate_shared,
     storable_with_enums,
 )
+from pyraft_fast._output.loggers import get_logger
 
 logger = get_logger(__name__)
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
+from pyraft_fast._output.loggers import get_logger
 
 logger = get_logger(__name__)
 

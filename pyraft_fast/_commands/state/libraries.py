@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._base.limits import LIBRARIES_BYTES_MAX
 from pyraft_fast._commands.state.script_cache import sha_of
-from pyraft_fast._limits import LIBRARIES_BYTES_MAX
 from pyraft_fast.errors import CommandError, StorageError
 
 

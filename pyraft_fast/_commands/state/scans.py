@@ -17,6 +17,7 @@ import sys
 from collections.abc import Hashable, Sequence
 from typing import Any, Final, Protocol
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.background_jobs import BackgroundJobs
 from pyraft_fast._commands.state.behaviour import Behaviour
@@ -24,7 +25,6 @@ from pyraft_fast._commands.state.interfaces import Database
 from pyraft_fast._commands.types import RedisSet, SortedSet
 from pyraft_fast._native._elements import EARLY_END, HashOrder
 from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._thresholds import thresholds
 
 KEPT_SECONDS: Final = 3600  # how long an unused index is kept; it takes about 10 bytes per element
 DEFAULT_COUNT: Final = 10

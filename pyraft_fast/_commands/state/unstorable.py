@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from datetime import datetime
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._base.limits import STORED_INT_DIGITS_MAX
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.types import (
@@ -16,7 +17,6 @@ from pyraft_fast._commands.types import (
     SortedSet,
     TreeNode,
 )
-from pyraft_fast._limits import STORED_INT_DIGITS_MAX
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import storable_with_enums

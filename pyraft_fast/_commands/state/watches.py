@@ -17,6 +17,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._base.limits import WATCHES_BYTES_MAX
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.interfaces import Database, Key
 from pyraft_fast._commands.types import (
     ExpiringHash,
@@ -27,9 +29,7 @@ from pyraft_fast._commands.types import (
     Stream,
 )
 from pyraft_fast._commands.words import Words
-from pyraft_fast._limits import WATCHES_BYTES_MAX
 from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import StorageError
 
 # The names of entries at `SYSTEM_TARGET`.

@@ -16,6 +16,7 @@ from contextlib import suppress
 from itertools import chain, islice
 from typing import Any, SupportsIndex
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.types.lists import RedisList
 from pyraft_fast._commands.types.sets import in_order
 from pyraft_fast._native._elements import (
@@ -32,7 +33,6 @@ from pyraft_fast._native._elements import (
 from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked
 from pyraft_fast._native._keyspace import packed_list
 from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 
 _size = deque.__len__  # these deque methods see only the tail

@@ -26,10 +26,10 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
+from pyraft_fast._base.limits import MIB, SEGMENT_BYTES
 from pyraft_fast._consensus.log.recovery import agrees, check_joins
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
-from pyraft_fast._limits import MIB, SEGMENT_BYTES
 from pyraft_fast._native._entry import KIND_CONFIG, header
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership

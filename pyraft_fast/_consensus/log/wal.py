@@ -27,7 +27,7 @@ import contextlib
 import threading
 from typing import Final
 
-from pyraft_fast._limits import FIRST_SEGMENT_BYTES, SEGMENT_BYTES
+from pyraft_fast._base.limits import FIRST_SEGMENT_BYTES, SEGMENT_BYTES
 from pyraft_fast._native._entry import (
     KIND_COMMANDS,
     KIND_RESET,

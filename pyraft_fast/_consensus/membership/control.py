@@ -13,6 +13,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._config.address import check_nid, parse_address
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.membership.join import (
@@ -28,7 +29,6 @@ from pyraft_fast._consensus.transport.identity import PeerHost
 from pyraft_fast._ipc.pipe import OPS
 from pyraft_fast._raft.membership import OBSERVER, Member
 from pyraft_fast._raft.transfer import is_unready
-from pyraft_fast._serialization import convert
 from pyraft_fast.errors import (
     ClusterDown,
     MembershipError,

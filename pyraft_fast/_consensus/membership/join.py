@@ -26,6 +26,8 @@ from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta, Struct, structs
 
+from pyraft_fast._base.limits import MEMBERS_MAX
+from pyraft_fast._base.serialization import Unsigned, convert
 from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.throttled_log import ThrottledLog
@@ -33,8 +35,6 @@ from pyraft_fast._consensus.transport.dialer import Unanswered, Unreachable, ask
 from pyraft_fast._consensus.transport.frames import Incarnation, JoinArgs, Name
 from pyraft_fast._consensus.transport.handshake import Authenticator
 from pyraft_fast._consensus.transport.identity import Identity
-from pyraft_fast._limits import MEMBERS_MAX
-from pyraft_fast._serialization import Unsigned, convert
 from pyraft_fast.errors import (
     ClusterDown,
     ProtocolError,

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._limits import MEMBERS_MAX
+from pyraft_fast._base.limits import MEMBERS_MAX
 
 FORGET_SECONDS: Final = 10.0  # probes are repeated about every second
 

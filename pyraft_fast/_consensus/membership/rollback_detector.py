@@ -32,6 +32,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final, NamedTuple
 
+from pyraft_fast._base.limits import MEMBERS_MAX
 from pyraft_fast._consensus.log.wal import START_RANDOM_BITS
 from pyraft_fast._consensus.transport.identity import (
     REFUSED_NODE,
@@ -41,7 +42,6 @@ from pyraft_fast._consensus.transport.identity import (
     Identity,
     Refusal,
 )
-from pyraft_fast._limits import MEMBERS_MAX
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import Role
 

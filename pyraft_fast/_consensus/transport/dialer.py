@@ -10,14 +10,14 @@ import asyncio
 import socket
 from typing import Any, Final, TypeVar
 
+from pyraft_fast._base.limits import KIB
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._consensus.transport.frames import FrameType, Response
 from pyraft_fast._consensus.transport.handshake import Authenticator, ClientHandshake, Unproven
 from pyraft_fast._consensus.transport.replies import ReplyProtocol
-from pyraft_fast._limits import KIB
 from pyraft_fast._native._wire import VERSION, Frame, encode_frame
-from pyraft_fast._platform import limit_send_queue
-from pyraft_fast._serialization import convert
+from pyraft_fast._runtime.platform import limit_send_queue
 from pyraft_fast.errors import (
     ClusterDown,
     ConfigError,

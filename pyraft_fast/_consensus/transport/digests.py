@@ -6,12 +6,12 @@ never block, and are dropped if a link is down.
 
 from __future__ import annotations
 
+from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._consensus.transport.frames import DigestsHeader, FrameType
 from pyraft_fast._consensus.transport.peers import PeerLinks
-from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._native._wire import Frame, encode_frame
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._serialization import convert
 
 
 def send_note(links: PeerLinks, membership: Membership, nid: str, note: bytes) -> None:

@@ -1,7 +1,7 @@
 """The types of frames between nodes, and the layouts of their headers.
 
 `_wire` does the framing itself. Headers come from another host, so a receiver passes each one
-through `_serialization.convert`. A field that a later release adds needs a default.
+through `serialization.convert`. A field that a later release adds needs a default.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from typing import Annotated, Final, TypeAlias
 
 from msgspec import Meta, Struct
 
-from pyraft_fast._limits import DIGESTS_BYTES_MAX, INCARNATION_MAX
+from pyraft_fast._base.limits import DIGESTS_BYTES_MAX, INCARNATION_MAX
+from pyraft_fast._base.serialization import Unsigned
 from pyraft_fast._security.secrets import CODE_BYTES, NONCE_BYTES
-from pyraft_fast._serialization import Unsigned
 
 MAGIC: Final = "pyraft-fast peer"
 

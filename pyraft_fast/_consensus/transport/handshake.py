@@ -26,6 +26,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import astuple
 
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.transport.frames import Challenge, FrameType, Proof, Prove, Refusal
 from pyraft_fast._consensus.transport.replies import ReplyProtocol
@@ -43,7 +44,6 @@ from pyraft_fast._security.secrets import (
     watch_secret,
 )
 from pyraft_fast._security.tunnel import MutualTunnel, Tunnel, make_buffer
-from pyraft_fast._serialization import convert
 from pyraft_fast.errors import ProtocolError
 
 HANDSHAKES_MAX: Final = 64  # concurrent TLS handshakes on the peer port

@@ -12,14 +12,14 @@ from typing import Annotated, Final, NamedTuple, Protocol
 
 from msgspec import Meta, Struct, structs
 
+from pyraft_fast._base.limits import ELECTION_TIMEOUT_MS_MAX
+from pyraft_fast._base.serialization import Unsigned, convert
 from pyraft_fast._consensus.transport.frames import MAGIC, Incarnation, Name, Word
 from pyraft_fast._consensus.transport.frames import Refusal as Refusal
 from pyraft_fast._consensus.transport.handshake import Authenticator
 from pyraft_fast._consensus.transport.receiver import Caller
-from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
 from pyraft_fast._native._wire import VERSION, Frame
 from pyraft_fast._raft.work import DEFAULT_PRIORITY
-from pyraft_fast._serialization import Unsigned, convert
 from pyraft_fast.errors import ProtocolError
 
 ENDLESS: Final = 2**64 - 1

@@ -8,11 +8,11 @@ reset the timeouts. They never extend a lease or a promise, which needs a comple
 
 from __future__ import annotations
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.replication import on_partial_message
-from pyraft_fast._thresholds import thresholds
 
 
 class Transfers:

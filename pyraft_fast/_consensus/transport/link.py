@@ -11,6 +11,7 @@ import logging
 import random
 from typing import Final
 
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._config.address import Address
 from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.throttled_log import ThrottledLog
@@ -21,7 +22,6 @@ from pyraft_fast._consensus.transport.replies import ReplyProtocol
 from pyraft_fast._consensus.transport.sender import FrameSender, LinkTarget
 from pyraft_fast._native._wire import Frame, encode_frame
 from pyraft_fast._security.certificates import reason_of
-from pyraft_fast._serialization import convert
 from pyraft_fast.errors import ProtocolError
 
 WELCOME_SECONDS_MAX: Final = 2.0

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._consensus.transport.frames import Forward, FrameType
 from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import Frame, encode_frame
-from pyraft_fast._serialization import convert
 from pyraft_fast.errors import ProtocolError
 
 

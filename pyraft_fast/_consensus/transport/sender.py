@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from pyraft_fast._limits import PEER_QUEUE_BYTES_MAX
+from pyraft_fast._base.limits import PEER_QUEUE_BYTES_MAX
 from pyraft_fast._native._poller import SocketTransport
 
 STUCK_SECONDS: Final = 2.0  # how long a full queue may go without progress

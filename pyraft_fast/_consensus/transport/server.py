@@ -13,6 +13,8 @@ import logging
 import socket
 from typing import Any, Final, cast
 
+from pyraft_fast._base.limits import PEER_FRAME_BYTES_MAX
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.frames import FrameType, Request
 from pyraft_fast._consensus.transport.handshake import REFUSED_UNPROVEN, ServerHandshake, Unproven
@@ -27,12 +29,10 @@ from pyraft_fast._consensus.transport.identity import (
     read_hello,
 )
 from pyraft_fast._consensus.transport.receiver import Caller, Receiver
-from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._poller import SocketTransport
 from pyraft_fast._native._wire import VERSION, Frame, encode_frame
-from pyraft_fast._platform import TCP_KEEPIDLE
+from pyraft_fast._runtime.platform import TCP_KEEPIDLE
 from pyraft_fast._security.certificates import reason_of
-from pyraft_fast._serialization import convert
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
 
 FIRST_FRAME_SECONDS_MAX: Final = 5.0

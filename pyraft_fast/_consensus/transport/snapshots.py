@@ -21,16 +21,16 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import asdict
 
+from pyraft_fast._base.limits import SNAPSHOT_CHUNK_BYTES
+from pyraft_fast._base.serialization import Unsigned, convert
 from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.frames import FrameType, Offset, SnapshotAck, SnapshotChunk
 from pyraft_fast._consensus.transport.identity import PeerHost
 from pyraft_fast._consensus.transport.transfer_progress import TransferProgress
-from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import Frame, encode_frame
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._serialization import Unsigned, convert
 from pyraft_fast._storage.disk import FULL, OS_DISK, Disk, failed, failing
 from pyraft_fast._storage.snapshot import Meta, PartialSnapshot, prune, verify_snapshot
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._progress import size_of, time_left
+from pyraft_fast._output.progress import size_of, time_left
 
 LOG_SECONDS: Final = 5.0
 SAMPLES_MAX: Final = 32  # the rate is that of the last chunks, since a link's speed changes

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._base.limits import SCRIPT_MEMORY_BYTES_MAX
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.lua.engine import Interpreter, LuaEngine, NoRoom
 from pyraft_fast._commands.lua.script_run import ScriptCommand, ScriptRun
@@ -24,7 +25,6 @@ from pyraft_fast._legacy.commands.lua.interpreters import (
     SharedInterpreter,
     WholeHeapInterpreter,
 )
-from pyraft_fast._limits import SCRIPT_MEMORY_BYTES_MAX
 from pyraft_fast.errors import CommandError
 
 SHARED_BYTES_MAX: Final = SCRIPT_MEMORY_BYTES_MAX // 4

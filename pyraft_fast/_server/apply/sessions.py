@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from pyraft_fast._thresholds import thresholds
+from pyraft_fast._base.thresholds import thresholds
 
 FRESH: Final = 0  # takes effect
 DUPLICATE: Final = 1  # was applied before

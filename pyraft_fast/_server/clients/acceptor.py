@@ -18,10 +18,10 @@ from collections.abc import Callable
 from typing import Any, Final
 from weakref import WeakSet
 
-from pyraft_fast._limits import FILES_FREE
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._platform import NO_SIGPIPE, TCP_KEEPIDLE
-from pyraft_fast._refusals import TooManyClients
+from pyraft_fast._base.limits import FILES_FREE
+from pyraft_fast._base.refusals import TooManyClients
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.platform import NO_SIGPIPE, TCP_KEEPIDLE
 
 logger = get_logger(__name__)
 

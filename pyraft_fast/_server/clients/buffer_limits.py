@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final
 
+from pyraft_fast._base.limits import BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
 from pyraft_fast._config.settings import Settings, output_limits_of
-from pyraft_fast._limits import BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
 from pyraft_fast._native._raw_text import ValueFilter
 from pyraft_fast._native._resp import Parser
 from pyraft_fast._server.bounds import bounds

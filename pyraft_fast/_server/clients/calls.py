@@ -10,12 +10,12 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._base.limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
 from pyraft_fast._calling.program import too_many_calls
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.gate import WAIT, Caller
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.words import Words
-from pyraft_fast._limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
 from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.window import Window

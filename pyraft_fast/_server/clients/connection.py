@@ -17,18 +17,18 @@ from asyncio import Transport
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol, cast
 
+from pyraft_fast._base.refusals import TooManyClients
 from pyraft_fast._calling.packed_calls import pack_reply
 from pyraft_fast._commands.envelope import wrap_answer
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_each
 from pyraft_fast._commands.targets import NOWHERE
 from pyraft_fast._config.address import address_of
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._queues import Numbers, Queue
 from pyraft_fast._native._resp import Parser, drain, encode_into
 from pyraft_fast._native._system import send_some
-from pyraft_fast._platform import cork
-from pyraft_fast._refusals import TooManyClients
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.platform import cork
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_state import ClientInfo, InputBuffer

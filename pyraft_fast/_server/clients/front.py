@@ -6,10 +6,10 @@ import asyncio
 import os
 from collections.abc import Callable
 
+from pyraft_fast._base.limits import CLIENTS_MAX, OUTPUT_BYTES_MAX, SUBSCRIBER_BYTES_MAX
 from pyraft_fast._commands.state.store import Key
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._limits import CLIENTS_MAX, OUTPUT_BYTES_MAX, SUBSCRIBER_BYTES_MAX
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.clients.buffer_limits import BufferLimits
 from pyraft_fast._server.clients.calls import CallQueue

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._security.certificates import ClientContexts, files_of, reason_of
 from pyraft_fast._security.handshakes import PendingHandshakes
 from pyraft_fast._security.reloadable import Reloadable

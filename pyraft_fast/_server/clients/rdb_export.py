@@ -18,15 +18,15 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any, BinaryIO, Final
 
+from pyraft_fast._base.limits import BACKUPS_MAX, KIB
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Reply, Words, option
-from pyraft_fast._fork import detach
-from pyraft_fast._forked_child import ForkedChild, open_pipe
-from pyraft_fast._limits import BACKUPS_MAX, KIB
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._rdb.files import Entry, RdbLibrary, write_file
+from pyraft_fast._runtime.fork import detach
+from pyraft_fast._runtime.forked_child import ForkedChild, open_pipe
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.connection import Connection, connections_of
 from pyraft_fast._server.clients.parked import ParkedReply

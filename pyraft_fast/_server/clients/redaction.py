@@ -14,7 +14,7 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._native._keyspace import StringView
 from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._redaction import REDACTED
+from pyraft_fast._output.redaction import REDACTED
 from pyraft_fast._server.sharding.interface import ENTRY as GROUPS_ENTRY
 
 ITEMS_SHOWN: Final = 10  # of a list among the arguments of a machine's command

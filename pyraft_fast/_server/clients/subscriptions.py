@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from pyraft_fast._base.limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
 from pyraft_fast._commands.notifications.channels import (
     KINDS,
     NAMED,
@@ -20,7 +21,6 @@ from pyraft_fast._commands.notifications.channels import (
     PubSubMessage,
 )
 from pyraft_fast._commands.spec import SPECS, Commands
-from pyraft_fast._limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
 from pyraft_fast._native._resp import encode_into
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.clients.connection import Connection

@@ -14,8 +14,8 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._base.limits import TRACKED_BYTES_MAX
 from pyraft_fast._commands.notifications.channels import PubSubMessage
-from pyraft_fast._limits import TRACKED_BYTES_MAX
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.connection import Connection, connections_of
 from pyraft_fast._server.dispatch.bound_command import BoundCommand

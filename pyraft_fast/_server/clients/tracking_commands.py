@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyraft_fast._base.limits import TRACKED_PREFIXES_MAX
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._commands.words import integer
-from pyraft_fast._limits import TRACKED_PREFIXES_MAX
 from pyraft_fast._server.clients.tracking import (
     BCAST,
     OPTIN,

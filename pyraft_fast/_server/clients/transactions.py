@@ -16,6 +16,12 @@ from __future__ import annotations
 from functools import cache
 from typing import Any, Final
 
+from pyraft_fast._base.limits import (
+    BATCH_COMMANDS_MAX,
+    COMMAND_BYTES_MAX,
+    MIB,
+    TRANSACTION_STEPS_MAX,
+)
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.costs import COMMAND_STEPS_MAX
 from pyraft_fast._commands.gate import WAIT
@@ -24,7 +30,6 @@ from pyraft_fast._commands.state.selection import inside
 from pyraft_fast._commands.state.watches import Watch, WatchEntry
 from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import arity_error, subcommand_error
-from pyraft_fast._limits import BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, MIB, TRANSACTION_STEPS_MAX
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._resp import begin_array, encode_into, encoded_reply
 from pyraft_fast._server.bounds import bounds

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyraft_fast._base.limits import WATCH_BYTES_MAX
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH, Watch, WatchEntry, cost_of
 from pyraft_fast._commands.targets import NOWHERE, SYSTEM_TARGET, database_of
-from pyraft_fast._limits import WATCH_BYTES_MAX
 from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.dispatch.table import nowhere

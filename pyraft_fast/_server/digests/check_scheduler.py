@@ -10,10 +10,10 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final
 
+from pyraft_fast._base.limits import KIB
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._limits import KIB
 
 VALUES_PER_SECOND: Final = 200_000  # which take 1 % of the time, or 3 % with enums among them
 KEYS_MAX: Final = 1000  # in one entry

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.digests.culprit import CulpritSearch
 from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.digests.judge import (

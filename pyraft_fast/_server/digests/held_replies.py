@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
 
-from pyraft_fast._limits import OUTPUT_BYTES_MAX
+from pyraft_fast._base.limits import OUTPUT_BYTES_MAX
 from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast.errors import Uncertain
 

@@ -17,10 +17,10 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import DecodeError, Struct, msgpack
 
+from pyraft_fast._base.serialization import Unsigned, convert
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._queues import Numbers
 from pyraft_fast._native._quorum import commit_index
-from pyraft_fast._serialization import Unsigned, convert
 from pyraft_fast._server.digests.running_digest import (
     ALL,
     ENTRIES_MAX,

@@ -20,8 +20,8 @@ from functools import partial
 from typing import Final, NoReturn, Protocol
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._development import is_under_dev
 from pyraft_fast._native._keyspace import Outcome
+from pyraft_fast._output.development import is_under_dev
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CURE as EDIT_CURE

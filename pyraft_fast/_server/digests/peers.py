@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
-from pyraft_fast._serialization import convert, packb, unpackb
+from pyraft_fast._base.serialization import convert, packb, unpackb
 
 STUCK_NOTE: Final = [6, 2]  # kind and version; older releases ignore it
 STUCK_SECONDS: Final = 0.5  # for which such a note is valid

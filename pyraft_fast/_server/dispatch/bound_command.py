@@ -14,8 +14,8 @@ from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import DigestedCommand
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 

@@ -19,8 +19,8 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._ipc.system import OS, System
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest, Shortcut
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast.errors import ProtocolError

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from pyraft_fast._limits import INCARNATION_MAX
-from pyraft_fast._serialization import convert, unpackb
+from pyraft_fast._base.limits import INCARNATION_MAX
+from pyraft_fast._base.serialization import convert, unpackb
 
 
 class MemberInfo(NamedTuple):

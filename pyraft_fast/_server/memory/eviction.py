@@ -11,10 +11,10 @@ from itertools import accumulate
 from random import Random
 from typing import Final
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.eviction import EVICT, Policy
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.targets import target_of
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._memory import Uses
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.writes.propose import Proposer

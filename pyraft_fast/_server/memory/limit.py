@@ -12,13 +12,13 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final, Protocol
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.eviction import Policy
 from pyraft_fast._commands.notifications.changes import TICKS_PER_SECOND
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.footprint import Footprint
 from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._ipc.system import System
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._memory import Uses
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.memory_status import MemoryStatus

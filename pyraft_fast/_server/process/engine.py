@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Final, Protocol
 
+from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._calling.program import too_many_calls
 from pyraft_fast._calling.worker_lines import WorkerLines
 from pyraft_fast._commands.acl.catalogue import Catalogue
@@ -40,10 +41,9 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.loop import new_loop
 from pyraft_fast._ipc.os_threads import run_greenlets, start_thread, wait_for_event
 from pyraft_fast._ipc.system import OS
-from pyraft_fast._limits import CALLS_MAX
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
 from pyraft_fast._native._raw_text import decode_raw
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call

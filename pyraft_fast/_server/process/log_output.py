@@ -21,7 +21,7 @@ import threading
 import time
 from typing import Final, TextIO
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._storage.lock import leads_to
 
 BACKLOG_BYTES_MAX: Final = MIB

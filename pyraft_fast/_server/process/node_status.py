@@ -9,9 +9,9 @@ from __future__ import annotations
 import os
 from typing import Any, Final
 
+from pyraft_fast._base.limits import CLIENTS_MAX
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._limits import CLIENTS_MAX
 from pyraft_fast._server.cluster.roles import LETTERS, REMOVED
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import MemberInfo

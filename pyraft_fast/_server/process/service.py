@@ -16,7 +16,7 @@ from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._development import is_stopping_all
+from pyraft_fast._output.development import is_stopping_all
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients import connection_commands
 from pyraft_fast._server.clients.calls import Call

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from pyraft_fast._base.limits import BULK_BYTES_MAX, LEADERLESS_SECONDS_MAX, MIB
+from pyraft_fast._base.refusals import NodePortInUse
 from pyraft_fast._config.address import ANYWHERE, OPTIONAL, is_loopback
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._limits import BULK_BYTES_MAX, LEADERLESS_SECONDS_MAX, MIB
-from pyraft_fast._refusals import NodePortInUse
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import idle_nids
 from pyraft_fast._storage.snapshot import remove_leftovers

@@ -9,8 +9,8 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._config.settings import NO_EVICTION, Settings
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._redaction import SECRET_NAME
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._output.redaction import SECRET_NAME
 from pyraft_fast._server.cluster.events import is_down
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import node_status

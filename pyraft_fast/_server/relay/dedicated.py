@@ -23,10 +23,10 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from pyraft_fast._development import is_under_dev
 from pyraft_fast._ipc.boot import PATH_VARIABLE
 from pyraft_fast._ipc.spawn import above_stdio, interpreter, interpreter_flags
-from pyraft_fast._platform import NO_SIGPIPE
+from pyraft_fast._output.development import is_under_dev
+from pyraft_fast._runtime.platform import NO_SIGPIPE
 from pyraft_fast._server.relay.code_stamp import CodeStamp
 from pyraft_fast._server.relay.program import NotImportable, Program
 from pyraft_fast.errors import ConfigError, StartError

@@ -20,7 +20,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NoReturn
 
-from pyraft_fast._platform import is_running
+from pyraft_fast._runtime.platform import is_running
 from pyraft_fast._server.process import forks, importing
 from pyraft_fast._server.process.engine import RemoteEngine
 from pyraft_fast._server.process.signals import on_signals

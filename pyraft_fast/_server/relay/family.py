@@ -8,7 +8,7 @@ import socket
 from pathlib import Path
 from typing import Final
 
-from pyraft_fast._platform import describe_process, peer_of
+from pyraft_fast._runtime.platform import describe_process, peer_of
 
 RELOADER_VARIABLES: Final = ("WERKZEUG_RUN_MAIN", "RUN_MAIN")  # of Flask and of Django
 

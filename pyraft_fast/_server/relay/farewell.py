@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from pyraft_fast._ipc.loop import value_of
-from pyraft_fast._platform import is_running
+from pyraft_fast._runtime.platform import is_running
 from pyraft_fast._server.process.engine import Engine
 
 SNAPSHOTS_MAX: Final = 2  # the first may miss the writes that were under way

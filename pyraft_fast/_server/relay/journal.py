@@ -11,10 +11,10 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
+from pyraft_fast._base.limits import FEED_BYTES_MAX, MIB
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.loop import soon
-from pyraft_fast._limits import FEED_BYTES_MAX, MIB
 from pyraft_fast._native._entry import Packed, unpacked
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame

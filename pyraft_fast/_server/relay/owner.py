@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._ipc.loop import soon
-from pyraft_fast._platform import is_running, peer_of
+from pyraft_fast._runtime.platform import is_running, peer_of
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp

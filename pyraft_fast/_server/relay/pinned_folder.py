@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Final
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._platform import is_running, start_of
+from pyraft_fast._runtime.platform import is_running, start_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._storage.names import nids
 

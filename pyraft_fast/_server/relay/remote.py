@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._calling.operation import TAKEOVER_PAUSE_SECONDS, TAKEOVER_SECONDS_MAX
 from pyraft_fast._calling.program import ProgramSender, too_many_calls
 from pyraft_fast._calling.sessions import farewells
@@ -23,7 +24,6 @@ from pyraft_fast._commands.blocking import PendingRead, Wait
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.loop import soon, value_of
-from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast._server.process.engine import NOT_RUNNING
 from pyraft_fast._server.relay.links import Link, OwnerLink
 from pyraft_fast._server.relay.mirror import Mirror

@@ -14,7 +14,7 @@ import socket
 import struct
 from typing import Any, Final
 
-from pyraft_fast._platform import is_running, peer_of, short_path
+from pyraft_fast._runtime.platform import is_running, peer_of, short_path
 from pyraft_fast._server.process.startup import CLIENT_BACKLOG
 from pyraft_fast._server.relay.channel import frame
 from pyraft_fast._server.relay.family import shares_namespace

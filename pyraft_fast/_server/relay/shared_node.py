@@ -31,7 +31,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._ipc.loop import LoopThread
 from pyraft_fast._ipc.os_threads import has_greenlets, wait_for_thread
-from pyraft_fast._platform import is_running, peer_of
+from pyraft_fast._runtime.platform import is_running, peer_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine, RemoteEngine

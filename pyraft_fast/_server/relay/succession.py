@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pyraft_fast._platform import is_running
+from pyraft_fast._runtime.platform import is_running
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.relay.code_stamp import CodeStamp, LoadedFiles
 from pyraft_fast._server.relay.dedicated import Launch, Request

@@ -18,7 +18,7 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.repairs import nothing_to_accept
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._development import is_under_dev
+from pyraft_fast._output.development import is_under_dev
 from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.events import Events

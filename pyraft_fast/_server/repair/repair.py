@@ -23,7 +23,7 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.full_checks import FULL_CHECK, handlers_in
 from pyraft_fast._commands.state.repairs import RECURS_MS, RESUME, SCRIPTS, Declaration, Side
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._development import is_under_dev
+from pyraft_fast._output.development import is_under_dev
 from pyraft_fast._server.digests.guard import CURE
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.host import Host

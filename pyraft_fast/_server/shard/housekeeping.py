@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._development import is_under_dev
+from pyraft_fast._output.development import is_under_dev
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.clocks import Clocks

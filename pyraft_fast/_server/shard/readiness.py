@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED, Candidacy, ReadinessReport
-from pyraft_fast._progress import time_left
+from pyraft_fast._output.progress import time_left
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.shard.shard import Shard
 

@@ -14,10 +14,10 @@ import asyncio
 import math
 from typing import Any, Final, Protocol
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
 from pyraft_fast._ipc.system import System
-from pyraft_fast._limits import MIB
 from pyraft_fast._native import _entry
 from pyraft_fast._native._entry import KIND_READ, header
 from pyraft_fast._native._queues import Queue

@@ -7,13 +7,13 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._base.serialization import packb
 from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.admin.shared_settings import SHARE
 from pyraft_fast._commands.handlers.key_layouts import layout_of
 from pyraft_fast._commands.state.rules import GROUPED_HANDLERS, SCRIPT_BUDGETS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
 from pyraft_fast._commands.words import Words
-from pyraft_fast._serialization import packb
 from pyraft_fast._server.sharding import mover, shared
 from pyraft_fast._server.sharding.entries import BEGIN
 from pyraft_fast._server.sharding.forwarder import Forwarder

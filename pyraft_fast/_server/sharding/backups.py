@@ -11,6 +11,7 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.state.agreement import read_agreement
 from pyraft_fast._commands.state.codes import (
     DATABASE,
@@ -20,7 +21,6 @@ from pyraft_fast._commands.state.codes import (
     shift_clock,
     shifted,
 )
-from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.sharding.codec import decode
 from pyraft_fast._server.sharding.slots import ALL, NONE, Slots

@@ -15,12 +15,13 @@ from typing import Any, Final
 
 from msgspec import Struct, field
 
+from pyraft_fast._base.limits import KIB, MOVED_KEY_BYTES_MAX
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
 from pyraft_fast._commands.state.codes import freeze, shift_clock, shifted, with_raw_texts
 from pyraft_fast._commands.state.rules import GROUPED_HANDLERS, HASHED_REPEATS
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import SortedSet, Stream
-from pyraft_fast._limits import KIB, MOVED_KEY_BYTES_MAX
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._server.sharding.edits import (
@@ -32,7 +33,6 @@ from pyraft_fast._server.sharding.edits import (
 )
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import ENTRY
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError
 
 CHUNK_ITEMS = 1000  # which take a few milliseconds to pack or to apply

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.admin.cluster import replicas_in
 from pyraft_fast._commands.lua.interface import do_function
 from pyraft_fast._commands.spec import SPECS, Commands
@@ -19,7 +20,6 @@ from pyraft_fast._commands.words import (
     subcommand_error,
     syntax_error,
 )
-from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._routing import keys_in, slot_of
 from pyraft_fast._server.sharding.agent import Agent
 from pyraft_fast._server.sharding.codec import encode

@@ -24,6 +24,8 @@ from itertools import islice
 from types import SimpleNamespace
 from typing import Any, Final
 
+from pyraft_fast._base.limits import KIB
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.effects import effects_of
 from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.state.codes import (
@@ -46,13 +48,11 @@ from pyraft_fast._commands.types import (
     Stream,
 )
 from pyraft_fast._commands.words import Words
-from pyraft_fast._limits import KIB
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.sharding.keys import keys_of
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import ENTRY, KEY, STORE
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, RaftException
 
 COLLECTIONS: Final = frozenset(

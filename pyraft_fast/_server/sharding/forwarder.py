@@ -11,8 +11,8 @@ import secrets
 from collections import deque
 from typing import Final
 
+from pyraft_fast._base.limits import FORWARD_BYTES_MAX, FORWARD_SECONDS_MAX, KIB
 from pyraft_fast._commands.words import Words
-from pyraft_fast._limits import FORWARD_BYTES_MAX, FORWARD_SECONDS_MAX, KIB
 from pyraft_fast._native._entry import packb
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica

@@ -6,10 +6,10 @@ import asyncio
 from functools import lru_cache
 from typing import Final
 
+from pyraft_fast._base.limits import MEMBERS_MAX
 from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.info import is_down
 from pyraft_fast._commands.state.script_limits import base_steps
-from pyraft_fast._limits import MEMBERS_MAX
 from pyraft_fast._server.sharding.links import Links, Unlisted
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.state import FIRST, GroupMember, Listing

@@ -17,11 +17,11 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from pyraft_fast._base.limits import GROUPS_MAX
 from pyraft_fast._config.address import listed_members
 from pyraft_fast._config.settings import SETTINGS
-from pyraft_fast._limits import GROUPS_MAX
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._platform import signal_when_orphaned, take_signal
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.platform import signal_when_orphaned, take_signal
 from pyraft_fast._server.sharding.siblings import PORT_STEP, VARIABLE, shifted
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OS_DISK

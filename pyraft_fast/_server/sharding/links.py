@@ -10,13 +10,13 @@ import asyncio
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._base.limits import MIB
+from pyraft_fast._base.refusals import NotListed, TooManyClients, UnknownCommand
 from pyraft_fast._calling.async_line import AsyncLine
 from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.words import raw
 from pyraft_fast._config.address import parse_address
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._resp import encode_command
-from pyraft_fast._refusals import NotListed, TooManyClients, UnknownCommand
 from pyraft_fast._server.sharding.codec import decode, encode
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.state import FIRST, Claim

@@ -12,11 +12,11 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any, Final
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.once import SESSIONS
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.rules import TAGGED_SCALARS
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._routing import keys_in
 from pyraft_fast._server.sharding import chunks
 from pyraft_fast._server.sharding.edits import EditRecorder

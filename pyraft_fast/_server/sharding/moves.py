@@ -20,9 +20,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyraft_fast._base.limits import MOVES_MAX
 from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._limits import MOVES_MAX
 from pyraft_fast._native._routing import keys_in
 from pyraft_fast._server.sharding.chunks import Chunk, delete_names, put_chunk
 from pyraft_fast._server.sharding.edits import take_parts

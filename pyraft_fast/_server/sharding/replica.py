@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any
 
+from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._limits import ANSWER_SECONDS_MAX
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.router import Router
 from pyraft_fast._server.sharding.state import ENTRY

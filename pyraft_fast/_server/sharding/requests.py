@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._base.refusals import NotListed
 from pyraft_fast._commands.acl.commands import AclAdmin
 from pyraft_fast._commands.admin.shutdown import objection
 from pyraft_fast._commands.state.script_limits import base_steps
 from pyraft_fast._native._entry import unpackb
-from pyraft_fast._refusals import NotListed
 from pyraft_fast._server.sharding import shared
 from pyraft_fast._server.sharding.chunks import Chunk
 from pyraft_fast._server.sharding.codec import encode, invoke

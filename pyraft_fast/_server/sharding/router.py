@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import ONCE, inner_command, session_of
 from pyraft_fast._commands.gate import WAIT, Caller, Gate, Signature, Verdict
@@ -19,9 +20,8 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import NO_KEYS, Keys
 from pyraft_fast._commands.words import Handler, Words
-from pyraft_fast._compiled import mypyc_attr
-from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, Route, slot_of
+from pyraft_fast._runtime.compiled import mypyc_attr
 from pyraft_fast._server.sharding.codec import decode, encode
 from pyraft_fast._server.sharding.keys import (
     has_keys,

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.admin import shared_settings
@@ -19,7 +20,6 @@ from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words, option, raw, text
-from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._server.sharding.state import ENTRY, Directory
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Final
 
-from pyraft_fast._limits import SLOTS
+from pyraft_fast._base.limits import SLOTS
 
 
 class Slots:

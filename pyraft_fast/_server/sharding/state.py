@@ -10,7 +10,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct, field
 
-from pyraft_fast._limits import GROUPS_MAX
+from pyraft_fast._base.limits import GROUPS_MAX
 from pyraft_fast._server.sharding.slots import NONE, Slots
 
 STORE: Final = "cluster:groups"  # no machine has such a name

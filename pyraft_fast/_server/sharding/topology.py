@@ -10,8 +10,8 @@ from collections.abc import Iterable
 
 from msgspec import Struct, field
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.admin.info import split_addr
-from pyraft_fast._limits import SLOTS
 from pyraft_fast._server.sharding.slots import NONE, Slots
 from pyraft_fast._server.sharding.state import FIRST, Claim, GroupMember, Listing, State, merged
 from pyraft_fast.errors import Ask, ClusterDown, Moved, RaftException

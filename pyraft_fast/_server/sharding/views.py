@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.admin.info import split_addr
-from pyraft_fast._limits import SLOTS
 from pyraft_fast._server.sharding.agent import Agent
 from pyraft_fast._server.sharding.gossip import member_id
 from pyraft_fast._server.sharding.slots import Slots

@@ -13,7 +13,7 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._limits import BACKUPS_MAX, SNAPSHOT_CHUNK_BYTES
+from pyraft_fast._base.limits import BACKUPS_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain, own
 from pyraft_fast.future import Future
 

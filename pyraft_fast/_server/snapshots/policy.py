@@ -21,7 +21,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from pyraft_fast import common
-from pyraft_fast._limits import MIB, SNAPSHOT_ENTRIES_MAX
+from pyraft_fast._base.limits import MIB, SNAPSHOT_ENTRIES_MAX
 
 LOG_BYTES_MIN: Final = 256 * MIB  # log growth between snapshots; at least the last one's size
 LOG_BYTES_MAX: Final = 1024 * MIB

@@ -11,8 +11,8 @@ file, which a thread of ours verifies and renames once the child has ended. Unti
 peer or backup can find the snapshot, and nothing is deleted in its favour.
 
 A failure is logged with its cause, such as a full disk or a key that cannot be encoded. No data are
-lost: the log is kept, and the snapshot is retried later. A child that hangs (see `_fork`) is
-killed, and the snapshot starts again at once.
+lost: the log is kept, and the snapshot is retried later. A child that hangs (see `_runtime.fork`)
+is killed, and the snapshot starts again at once.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, BinaryIO, Final
 
-from pyraft_fast._fork import detach
-from pyraft_fast._forked_child import ForkedChild, open_pipe
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._ipc.os_threads import start_job
-from pyraft_fast._limits import MIB
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.fork import detach
+from pyraft_fast._runtime.forked_child import ForkedChild, open_pipe
 from pyraft_fast._server.snapshots.stall_watch import StallWatch
 from pyraft_fast._server.snapshots.verification import Verification
 from pyraft_fast._storage.disk import FULL, Disk, opened, read_exactly, replacing_file

@@ -1,4 +1,4 @@
-"""Notices a forked child that waits for a lock which nobody will release; see `_fork`."""
+"""Notices a forked child that waits for a lock which nobody will release; see `_runtime.fork`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._fork import SleepMeter
+from pyraft_fast._runtime.fork import SleepMeter
 
 CHECKS: Final = 10  # within the time limit
 

@@ -30,9 +30,9 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import call_mark
 from pyraft_fast._ipc.call_mark import read_mark
 from pyraft_fast._ipc.system import System
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._system import MARK_BYTES, CallMark, report_crashes
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.stage.read_suspects import ReadSuspects

@@ -16,9 +16,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from pyraft_fast._base.serialization import convert, packb
 from pyraft_fast._ipc.call_mark import GUILTY_KIND, GUILTY_PREFIX, RunningCall
 from pyraft_fast._native._entry import unpackb
-from pyraft_fast._serialization import convert, packb
 from pyraft_fast.errors import TryAgain
 
 CALL_SECONDS: Final = 86_400.0

@@ -21,8 +21,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._base.serialization import packb
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._serialization import packb
 from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.events import Events
 from pyraft_fast._server.cluster.roles import Roles

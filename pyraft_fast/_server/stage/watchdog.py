@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._ipc.system import System
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.stage.watches import HandlerWatch, ReadWatch, Watch, WriteWatch, where
 

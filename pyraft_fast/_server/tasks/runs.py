@@ -16,8 +16,8 @@ from typing import Any, Final, TypeAlias
 
 from pyraft_fast._calling import blocked_threads
 from pyraft_fast._ipc.loop import soon
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._signatures import signature_of
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.errors import ConfigError, Uncertain
 
 logger = get_logger(__name__)

@@ -8,7 +8,7 @@ from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.loop import LoopThread
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.future import Future
 
 logger = get_logger(__name__)

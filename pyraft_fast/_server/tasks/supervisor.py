@@ -20,8 +20,8 @@ from typing import Any, Final, Protocol
 from pyraft_fast._calling.methods import Calls
 from pyraft_fast._ipc.loop import run_until_stopped
 from pyraft_fast._ipc.os_threads import start_apart, wait_for_thread
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._platform import steady_seconds
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.platform import steady_seconds
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.runs import (
     LoopRun,

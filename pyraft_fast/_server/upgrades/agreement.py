@@ -16,11 +16,11 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from msgspec import Meta, Struct
 
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._commands.state.agreement import Agreement, KeyLayout, Lacking, Meaning
 from pyraft_fast._commands.state.rules import COUNTED_SOURCES, GROUPED_HANDLERS, NAMED_SOURCES
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast._serialization import convert
 from pyraft_fast._server.link.memory_status import MemoryStatus
 
 # These notes share a channel with those of `digests`.

@@ -26,8 +26,8 @@ from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._commands.state.agreement import Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.targets import SYSTEM_TARGET, worker_of
-from pyraft_fast._development import ACCEPT_ADVICE, PUT_BACK_ADVICE, is_under_dev
 from pyraft_fast._native import _entry
+from pyraft_fast._output.development import ACCEPT_ADVICE, PUT_BACK_ADVICE, is_under_dev
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.programs import CannotApply, lacking
 from pyraft_fast._server.upgrades.versions import Versions

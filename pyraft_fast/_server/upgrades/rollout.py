@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
+from pyraft_fast._base.serialization import convert, packb
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.rules import NEWER_CODE_WRITES
 from pyraft_fast._commands.upgrades import NodeOffers, PeerReleases
-from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._native._entry import unpackb
-from pyraft_fast._serialization import convert, packb
 from pyraft_fast._server.upgrades.peers import PeerPrograms
 
 KIND: Final = "outline"

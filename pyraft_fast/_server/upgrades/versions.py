@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
 from pyraft_fast._commands.acl.entries import do_change as do_change_users
 from pyraft_fast._commands.acl.users import DELETE as DELETE_USERS
 from pyraft_fast._commands.acl.users import SET as SET_USER
@@ -61,10 +62,9 @@ from pyraft_fast._commands.upgrades import (
     is_converting,
 )
 from pyraft_fast._commands.words import Words
-from pyraft_fast._development import is_under_dev
 from pyraft_fast._ipc.system import OS
-from pyraft_fast._limits import DIGESTS_BYTES_MAX
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.development import is_under_dev
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.upgrades.agreement import (

@@ -28,14 +28,14 @@ from typing import Any, Final, NamedTuple, Protocol
 from aiohttp import hdrs, web
 from aiohttp.web_protocol import RequestHandler
 
-from pyraft_fast._config.address import is_loopback
-from pyraft_fast._ipc.loop import soon, value_of
-from pyraft_fast._limits import (
+from pyraft_fast._base.limits import (
     HTTP_CONNECTION_SECONDS_MAX,
     HTTP_CONNECTIONS_MAX,
     HTTP_HEADER_BYTES_MAX,
     HTTP_REQUESTS_MAX,
 )
+from pyraft_fast._config.address import is_loopback
+from pyraft_fast._ipc.loop import soon, value_of
 from pyraft_fast._server.web.history import SAMPLE_SECONDS, SampleHistory
 from pyraft_fast._server.web.metrics import expose
 from pyraft_fast._server.web.public import public_figures

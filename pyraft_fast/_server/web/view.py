@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from pyraft_fast._redaction import REDACTED, without_secret_values
+from pyraft_fast._output.redaction import REDACTED, without_secret_values
 from pyraft_fast._server.web.history import SampleHistory
 from pyraft_fast._server.web.public import SUMMARIES
 from pyraft_fast._version import VERSION

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from math import exp
 from typing import Final
 
-from pyraft_fast._limits import PENDING_BATCHES_MAX, PENDING_BYTES_MAX
+from pyraft_fast._base.limits import PENDING_BATCHES_MAX, PENDING_BYTES_MAX
 from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.command_stats import Times

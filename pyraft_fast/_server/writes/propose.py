@@ -31,15 +31,16 @@ from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
 
+from pyraft_fast._base.limits import (
+    ANSWER_SECONDS_MAX,
+    LEADERLESS_SECONDS_MAX,
+)
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
 from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.pipe import Uncomputed
-from pyraft_fast._limits import (
-    ANSWER_SECONDS_MAX,
-    LEADERLESS_SECONDS_MAX,
-)
 from pyraft_fast._native._entry import Batch, add_command, packb
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._queues import Queue
@@ -58,7 +59,6 @@ from pyraft_fast._server.writes.batches import (
     sent_batch,
 )
 from pyraft_fast._server.writes.flow import FlowControl
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX

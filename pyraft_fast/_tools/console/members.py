@@ -17,15 +17,15 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from pyraft_fast._development import (
+from pyraft_fast._base.limits import KIB
+from pyraft_fast._output.development import (
     FLAGS_VARIABLE,
     FOLDER_VARIABLE,
     SOURCES_VARIABLE,
     STOPPING_SUFFIX,
     WARNINGS_SUFFIX,
 )
-from pyraft_fast._limits import KIB
-from pyraft_fast._platform import has_exited, signal_when_orphaned
+from pyraft_fast._runtime.platform import has_exited, signal_when_orphaned
 from pyraft_fast._storage.lock import is_in_use
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import StartError
@@ -39,7 +39,7 @@ LINE_BYTES_MAX: Final = 64 * KIB  # a longer line is shown in parts
 PROMPT: Final = re.compile(rb"^(\(+Pdb\+*\)+|ipdb>) ", re.MULTILINE)
 # A debugger also asks like this, for the rest of a statement and in `interact`.
 INNER_PROMPT: Final = re.compile(rb"^(\.\.\.|>>>|\(com\)) +\Z", re.MULTILINE)
-SKIP_BREAKPOINT: Final = "pyraft_fast._development.skip_breakpoint"
+SKIP_BREAKPOINT: Final = "pyraft_fast._output.development.skip_breakpoint"
 
 
 def free_port(port: int) -> int:

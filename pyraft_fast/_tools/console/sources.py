@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pyraft_fast._development import STARTED_SUFFIX, is_program_source
+from pyraft_fast._output.development import STARTED_SUFFIX, is_program_source
 
 SETTLE_SECONDS: Final = 0.15  # without a change, before a save counts as complete
 # In a traceback, or in the parentheses of an ImportError.

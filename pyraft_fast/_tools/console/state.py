@@ -12,9 +12,9 @@ from typing import Any, Final, TextIO
 
 import msgspec
 
+from pyraft_fast._calling.snapshots import read_stores, spooled
 from pyraft_fast._config.flags import FlagParser, tool_parser
-from pyraft_fast._progress import ProgressLine
-from pyraft_fast._snapshots import read_stores, spooled
+from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, in_one_cluster, read_cluster
 from pyraft_fast.client._backups import download

@@ -13,7 +13,7 @@ import signal
 import time
 from typing import Final
 
-from pyraft_fast._development import ACCEPT_ADVICE, PUT_BACK_ADVICE
+from pyraft_fast._output.development import ACCEPT_ADVICE, PUT_BACK_ADVICE
 from pyraft_fast._tools.console.members import DevMember
 from pyraft_fast._tools.console.sources import SourceWatch
 from pyraft_fast._tools.console.terminal import Terminal

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from pyraft_fast._development import is_program_source
+from pyraft_fast._output.development import is_program_source
 
 HEADING: Final = "Traceback (most recent call last):"
 FRAME: Final = re.compile(r' +File "(/[^"]+)", line ')  # compiled modules have relative paths

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.words import raw, text
-from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._rdb import crc64
 from pyraft_fast._rdb.payload import CHECK_BYTES, FOOTER_BYTES
 from pyraft_fast._rdb.streams import NOBODY

@@ -15,12 +15,12 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX, MIB
 from pyraft_fast._commands.state.agreement import AGREE
 from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import raw
-from pyraft_fast._limits import EXPORTED_OUTCOMES_MAX, MIB
 from pyraft_fast._native._entry import header, records
-from pyraft_fast._progress import ProgressLine
+from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._server.process.startup import make_folder
 from pyraft_fast._server.sharding.backups import marks_part
 from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY

@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 
+from pyraft_fast._calling.snapshots import read_stores
 from pyraft_fast._commands.state.agreement import MACHINES, unpinned
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
-from pyraft_fast._redaction import REDACTED, SECRET_NAME
-from pyraft_fast._snapshots import read_stores
+from pyraft_fast._output.redaction import REDACTED, SECRET_NAME
 from pyraft_fast._tools.data.timeline import system_commands
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import StorageError

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from pyraft_fast._commands.state.codes import ABSENT, DATABASE, KEYLESS
 from pyraft_fast._commands.state.kinds import split_title
-from pyraft_fast._progress import size_of
+from pyraft_fast._output.progress import size_of
 from pyraft_fast._server.process.restored_machines import is_machine_title
 from pyraft_fast._storage.disk import OsDisk, failing, replacing_file
 from pyraft_fast._storage.snapshot import Meta, read_items, verify_snapshot

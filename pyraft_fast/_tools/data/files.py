@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from functools import cache, partial
 from typing import Any, BinaryIO, Final
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.acl.users import STORE as USERS
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
@@ -16,7 +17,6 @@ from pyraft_fast._commands.state import codes, repairs
 from pyraft_fast._commands.state.agreement import read_agreement
 from pyraft_fast._commands.state.script_limits import STOPPED
 from pyraft_fast._commands.words import raw
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._rdb import crc64
 from pyraft_fast._rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Key, RdbLibrary, read_file
 from pyraft_fast._rdb.payload import dump_libraries

@@ -22,7 +22,7 @@ from pyraft_fast._native._entry import (
     Header,
     decode_record,
 )
-from pyraft_fast._redaction import REDACTED
+from pyraft_fast._output.redaction import REDACTED
 from pyraft_fast._server.apply.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._server.clients.redaction import quoted, without_secrets
 from pyraft_fast._server.link.members import read_members

@@ -10,16 +10,16 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import length_hint
 from typing import Any, Final
 
+from pyraft_fast._base.limits import MIB
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.records import RECORD, Record, collection_kind, dump_record
 from pyraft_fast._commands.data.stream_ids import shown_id
 from pyraft_fast._commands.state.unstorable import parts
 from pyraft_fast._commands.types import RedisList
-from pyraft_fast._limits import MIB
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value
 from pyraft_fast._rdb.streams import count_entries, entries_of
 from pyraft_fast._rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
-from pyraft_fast._thresholds import thresholds
 
 ADDING: Final = {LIST: "RPUSH", SET: "SADD", HASH: "HSET", SORTED_SET: "ZADD"}
 COUNTING: Final = {LIST: "LLEN", SET: "SCARD", HASH: "HLEN", SORTED_SET: "ZCARD", STREAM: "XLEN"}

@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TextIO
 
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._config.flags import FlagParser
-from pyraft_fast._limits import SLOTS
-from pyraft_fast._progress import ProgressLine
+from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._server.sharding.gossip import STOPPING_ADVICE
 from pyraft_fast._server.sharding.slots import Slots
 from pyraft_fast._server.sharding.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._rdb.payload import CHECK_BYTES, FOOTER_BYTES, restore_libraries, seal
 from pyraft_fast._tools.data.deadlines import GONE, Deadlines
 from pyraft_fast._tools.data.source import ImportSource

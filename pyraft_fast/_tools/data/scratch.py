@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
+from pyraft_fast._base.limits import DATABASES_MAX
 from pyraft_fast._commands.data.dump import frozen, rdb_entries
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
@@ -19,7 +20,6 @@ from pyraft_fast._commands.state.selection import inside
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import TreeNode
 from pyraft_fast._commands.words import arity_error
-from pyraft_fast._limits import DATABASES_MAX
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.values import STRING

@@ -7,10 +7,12 @@ from collections.abc import Iterable, Iterator
 from itertools import count
 from typing import Any, Final
 
+from pyraft_fast._base.limits import COMMAND_BYTES_MAX, KIB, MIB
+from pyraft_fast._base.refusals import is_missing_key, is_missing_library, is_stale_stream_id
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.records import RECORD, dump_record, restore_record
-from pyraft_fast._limits import COMMAND_BYTES_MAX, KIB, MIB
 from pyraft_fast._native._routing import slot_of
-from pyraft_fast._progress import size_of
+from pyraft_fast._output.progress import size_of
 from pyraft_fast._rdb.payload import (
     VERSIONS,
     dump_libraries,
@@ -22,8 +24,6 @@ from pyraft_fast._rdb.payload import (
 )
 from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
-from pyraft_fast._refusals import is_missing_key, is_missing_library, is_stale_stream_id
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast._tools.data.pieces import (
     STAGING_MS,
     counting_command,

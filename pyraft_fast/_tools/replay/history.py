@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, header
-from pyraft_fast._platform import DESCRIPTORS
+from pyraft_fast._runtime.platform import DESCRIPTORS
 from pyraft_fast._server.link.members import Members, read_members
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OsDisk, failing, read_file

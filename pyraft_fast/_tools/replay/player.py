@@ -15,9 +15,9 @@ from collections import Counter
 from multiprocessing.connection import Connection
 from typing import Any, Final, NoReturn
 
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native._entry import header
-from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents

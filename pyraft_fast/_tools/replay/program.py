@@ -21,8 +21,8 @@ from multiprocessing import Pipe
 from typing import Any, Final, NoReturn
 
 from pyraft_fast import node, raft
-from pyraft_fast._platform import signal_when_orphaned
-from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._base.serialization import packb, unpackb
+from pyraft_fast._runtime.platform import signal_when_orphaned
 from pyraft_fast._tools.replay.differences import Held, PlainBytes
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.player import Player

@@ -39,7 +39,7 @@ from typing import (
 )
 from weakref import WeakSet
 
-from pyraft_fast._limits import NAME_LENGTH_MAX
+from pyraft_fast._base.limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._state.assignments import assign_table
 from pyraft_fast.machines._state.attributes import assign_attribute

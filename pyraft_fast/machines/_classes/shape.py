@@ -19,8 +19,8 @@ import msgspec
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.reach import reach_of
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._signatures import signature_of
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import (
     Command,

@@ -11,6 +11,7 @@ from functools import partial
 from threading import get_ident
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.blocking import Wait, anything
 from pyraft_fast._commands.state.agreement import unpinned
@@ -35,7 +36,6 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._resp import encode
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._execution.interfaces import SwitchSteps
 from pyraft_fast.machines._execution.patches import apply_patch, make_patch

@@ -13,7 +13,6 @@ from decimal import setcontext
 from itertools import chain, repeat
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._asyncio_internals import loop_or_none
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
 from pyraft_fast._commands.running_loop import set_loop
@@ -21,9 +20,10 @@ from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.copies import Unshared, copied
 from pyraft_fast._commands.words import Words, arity_error
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.asyncio_internals import loop_or_none
 from pyraft_fast.errors import CommandError, InvariantError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._execution.interfaces import Versions

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary, ref
 
-from pyraft_fast._limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
+from pyraft_fast._base.limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine

@@ -8,8 +8,8 @@ from functools import wraps
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar
 
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._index import name_in
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError as CommandError  # earlier releases offered it here
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._indexes.entries import BY_KEY, Layout, count_equal, fields_of_bound

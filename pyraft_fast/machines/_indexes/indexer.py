@@ -9,7 +9,6 @@ from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._index import (
     SortedEntries,
@@ -20,6 +19,7 @@ from pyraft_fast._native._index import (
     stored_fields_key,
 )
 from pyraft_fast._native._msgpack import new_reader, pick
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError, Duplicate
 from pyraft_fast.machines._indexes.entries import Gap, Layout, projection, watched_fields
 from pyraft_fast.machines._indexes.layers import TOP, EntrySet, Layer, rest_of, take

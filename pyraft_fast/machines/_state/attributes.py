@@ -14,7 +14,7 @@ from enum import Enum
 from types import FunctionType
 from typing import Any, Final
 
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._state.tables import Field, StoredDict
 from pyraft_fast.machines._state.transaction import GONE

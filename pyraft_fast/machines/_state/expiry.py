@@ -8,7 +8,7 @@ from enum import Enum
 from numbers import Number
 from typing import Final
 
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 
 logger = get_logger(__name__)
 

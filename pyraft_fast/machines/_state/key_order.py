@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import chain, islice, tee
 from typing import Any
 
-from pyraft_fast._thresholds import thresholds
+from pyraft_fast._base.thresholds import thresholds
 
 
 class KeyOrder:

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, filterfalse
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast._thresholds import thresholds
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store

@@ -13,8 +13,8 @@ import msgspec
 from msgspec.inspect import AnyType, StrType
 
 from pyraft_fast._commands.state.results import StoreChange
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._keyspace import get_untracked, storable
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.expiry import keeps_expiry, warn_unstated
 from pyraft_fast.machines._state.key_order import KeyOrder

@@ -11,8 +11,8 @@ import gc
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._thresholds import thresholds
+from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import NeedsServingThread, TryAgain
 from pyraft_fast.machines._state.overlay import Overlay
 

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import HandlerError, NoAnswer
 from pyraft_fast.future import AwaitableCall, Future
 from pyraft_fast.machines._values.messages import explained

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias, get_args, get_origin
 from msgspec import ValidationError
 from msgspec import inspect as kinds
 
-from pyraft_fast._redaction import MASK
+from pyraft_fast._output.redaction import MASK
 from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.codecs import Scalar
 from pyraft_fast.machines._values.equality import is_comparable, is_same

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, Final, get_args
 
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._values import models, records
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX

@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakSet
 
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 
 logger = get_logger(__name__)
 

@@ -13,7 +13,7 @@ from decimal import Decimal
 from enum import Enum, auto
 from typing import Any, Final
 
-from pyraft_fast._development import is_under_dev
+from pyraft_fast._output.development import is_under_dev
 from pyraft_fast.machines._values import models, notices, records
 from pyraft_fast.machines._values.differences import ABSENT, Change, Comparison, Difference
 

@@ -23,7 +23,7 @@ from typing import (
 import msgspec
 
 from pyraft_fast._native._records import new_object
-from pyraft_fast._signatures import signature_of
+from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.hints import bind, underlying
 from pyraft_fast.machines._values.stored import Stored, among, split

@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from msgspec import ValidationError
 
-from pyraft_fast._loggers import get_logger
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.differences import Change, Comparison
 from pyraft_fast.machines._values.plain import decode, encode

@@ -15,8 +15,8 @@ from typing import Any, Final
 import msgspec
 from msgspec import inspect as kinds
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.state.copies import Unshared
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._keyspace import storable
 from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast.errors import ConfigError

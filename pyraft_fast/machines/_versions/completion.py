@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from hashlib import blake2b
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._base.limits import KIB
 from pyraft_fast._commands.state.computed import Interrupted
-from pyraft_fast._limits import KIB
 from pyraft_fast._native._entry import packb
 from pyraft_fast.machines._classes.timers import TimerTable
 from pyraft_fast.machines._state.transaction import StoreView

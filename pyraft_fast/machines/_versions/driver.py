@@ -23,11 +23,11 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
+from pyraft_fast._base.limits import KIB
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
-from pyraft_fast._development import is_program_outdated, remember
-from pyraft_fast._limits import KIB
-from pyraft_fast._thresholds import thresholds
+from pyraft_fast._output.development import is_program_outdated, remember
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.catalog import CatalogEntry

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, TypeAlias
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.results import StoreChange, store_change
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.machines._versions.catalog import stores_of
 from pyraft_fast.machines._versions.conversion import Converter
 from pyraft_fast.machines._versions.migration import Migration, size_of

@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import IO, Any, Final, NoReturn, Protocol
 
-from pyraft_fast._fork import detach
-from pyraft_fast._forked_child import ForkedChild
-from pyraft_fast._loggers import get_logger
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.fork import detach
+from pyraft_fast._runtime.forked_child import ForkedChild
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.problems import ended_early
 

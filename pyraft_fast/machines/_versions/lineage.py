@@ -7,9 +7,9 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any, Final, Protocol, TypeAlias
 
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import VERSION, FieldMigration, Method, Shape

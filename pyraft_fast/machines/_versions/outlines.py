@@ -15,9 +15,9 @@ from typing import Final
 
 import msgspec
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.upgrades import PeerReleases
-from pyraft_fast._limits import MIB
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.machines._classes.shape import Method
 from pyraft_fast.machines._versions import catalog

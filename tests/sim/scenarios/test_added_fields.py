@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from pyraft_fast import Machine, Timers, read, write
-from pyraft_fast._serialization import packb
+from pyraft_fast._base.serialization import packb
 from pyraft_fast._server.upgrades.rollout import KIND
 from tests.sim.cluster import Cluster
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast import Machine, write
-from pyraft_fast._limits import ANSWER_SECONDS_MAX
+from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
 from pyraft_fast.errors import TryAgain, Unavailable
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process

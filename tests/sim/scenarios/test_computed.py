@@ -11,7 +11,7 @@ from uuid import uuid4
 import pytest
 
 from pyraft_fast import Index, Machine, Table, converts, read, write
-from pyraft_fast._limits import RECORD_BYTES_MAX
+from pyraft_fast._base.limits import RECORD_BYTES_MAX
 from pyraft_fast._native._entry import header
 from pyraft_fast._server.stage import stage
 from pyraft_fast.errors import CommandError, HandlerError, RaftException, Uncertain

@@ -7,8 +7,8 @@ from statistics import median
 
 import pytest
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._limits import MIB
 from pyraft_fast._raft.work import UNKNOWN_SETTINGS
 from pyraft_fast._server.process.startup import _doubts_about_failovers
 from tests.sim.bugs import named

@@ -10,7 +10,7 @@ import pytest
 
 from pyraft_fast import RaftNode
 from pyraft_fast._commands.state.repairs import SUSPENDED
-from pyraft_fast._development import SOURCES_VARIABLE
+from pyraft_fast._output.development import SOURCES_VARIABLE
 from pyraft_fast._server.upgrades.versions import Versions
 from tests.sim.cluster import Cluster
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.state.footprint import Footprint
-from pyraft_fast._limits import MIB
 
 ALIAS = "local rcall = redis.call\n"
 PUSH = "return redis.call('RPUSH', 'jobs', 'x')"

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from tests.sim.cluster import Cluster, Node
 
 SENDING = "sending the snapshot"

@@ -7,7 +7,7 @@ from statistics import median
 
 import pytest
 
-from pyraft_fast._limits import APPEND_BYTES_MAX, INFLIGHT_BYTES_MAX, KIB, MIB
+from pyraft_fast._base.limits import APPEND_BYTES_MAX, INFLIGHT_BYTES_MAX, KIB, MIB
 from tests.sim.cluster import Cluster
 from tests.sim.scenarios.load import Load
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Index, Machine, Timers, read, write
-from pyraft_fast._thresholds import thresholds
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast.errors import TryAgain
 from tests.sim.cluster import Cluster
 from tests.sim.scenarios.proposals import Intercepted

@@ -11,7 +11,7 @@ import struct
 from collections import deque
 from typing import Any
 
-from pyraft_fast._limits import BATCH_COMMANDS_MAX, NESTING_MAX, RECORD_BYTES_MAX
+from pyraft_fast._base.limits import BATCH_COMMANDS_MAX, NESTING_MAX, RECORD_BYTES_MAX
 from pyraft_fast.errors import CommandError, InvariantError, ProtocolError
 
 HEADER = struct.Struct("<IIQQQQQQIBBH")

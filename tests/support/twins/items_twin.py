@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from pyraft_fast._limits import RECORD_BYTES_MAX
+from pyraft_fast._base.limits import RECORD_BYTES_MAX
 from pyraft_fast.errors import CommandError, SnapshotError
 from tests.support.twins.entry_twin import HEADER, packb, packb_long
 

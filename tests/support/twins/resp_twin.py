@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from decimal import Decimal
 from typing import Any, ClassVar, NamedTuple
 
-from pyraft_fast._limits import (
+from pyraft_fast._base.limits import (
     ARGC_MAX,
     BULK_BYTES_MAX,
     COMMAND_BYTES_MAX,

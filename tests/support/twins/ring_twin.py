@@ -11,7 +11,7 @@ import mmap
 import os
 import struct
 
-from pyraft_fast._limits import RECORD_BYTES_MAX
+from pyraft_fast._base.limits import RECORD_BYTES_MAX
 from pyraft_fast.errors import InvariantError
 from tests.support.sealed_memory import SEALS, memory_file
 

@@ -9,7 +9,7 @@ import struct
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pyraft_fast._limits import APPEND_BYTES_MAX, PEER_FRAME_BYTES_MAX
+from pyraft_fast._base.limits import APPEND_BYTES_MAX, PEER_FRAME_BYTES_MAX
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast.errors import ProtocolError
 from tests.support.twins import entry_twin

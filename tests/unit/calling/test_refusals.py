@@ -2,8 +2,8 @@
 
 import pytest
 
+from pyraft_fast._base.refusals import NotListed, TooManyClients, UnknownCommand
 from pyraft_fast._calling.failures import OURS, failure_of
-from pyraft_fast._refusals import NotListed, TooManyClients, UnknownCommand
 from pyraft_fast.errors import CommandError, ReplyError, own
 
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, Node, read, write
-from pyraft_fast._limits import MIB, RECORD_BYTES_MAX
+from pyraft_fast._base.limits import MIB, RECORD_BYTES_MAX
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.protocol.replies import NIL_ARRAY, Map, Status
 from tests.unit.client.ways import second_worker

@@ -11,8 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from pyraft_fast import Machine, Node, read, write
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._calling import worker_lines
-from pyraft_fast._limits import MIB
 from pyraft_fast._server.process import node_status
 from tests.e2e.cluster import WAIT_SECONDS
 from tests.unit.client.ways import second_worker

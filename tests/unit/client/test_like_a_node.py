@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, Node, write
-from pyraft_fast._limits import ARGC_MAX, MIB
+from pyraft_fast._base.limits import ARGC_MAX, MIB
 from pyraft_fast.errors import CommandError, RaftException, ReplyError, TryAgain
 from tests.e2e.cluster import free_port
 from tests.unit.client.ways import WAYS

@@ -10,6 +10,7 @@ import pytest
 import redis
 
 from pyraft_fast import Machine, read, write
+from pyraft_fast._base.limits import USER_CHARS_MAX
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.plans import plan_of
 from pyraft_fast._commands.acl.user import User, hash_of
@@ -17,7 +18,6 @@ from pyraft_fast._commands.acl.users import STORE
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._limits import USER_CHARS_MAX
 from pyraft_fast.errors import RaftException
 from pyraft_fast.machines._machines import Machines
 from tests.support.peers import REDIS_7, VALKEY, require_version

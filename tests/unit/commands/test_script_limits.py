@@ -6,9 +6,9 @@ import random
 
 import pytest
 
+from pyraft_fast._base.limits import ARGC_MAX, MIB, SCRIPT_STEPS_MAX
 from pyraft_fast._commands.lua import engine
 from pyraft_fast._legacy.commands import scripts as old_scripts
-from pyraft_fast._limits import ARGC_MAX, MIB, SCRIPT_STEPS_MAX
 from pyraft_fast.errors import CommandError, ReplyError
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, at_level

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.lua import engine, scripts
 from pyraft_fast._legacy.commands import scripts as old_scripts
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, NoScript, ReplyError
 from tests.support.peers import REDIS_7, REDIS_8, require_version

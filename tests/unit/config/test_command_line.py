@@ -12,9 +12,9 @@ from unittest.mock import Mock
 import pytest
 
 from pyraft_fast import cli, raft
+from pyraft_fast._base.refusals import NodePortInUse
 from pyraft_fast._config.address import parse_address, read_address
 from pyraft_fast._config.flags import USUAL_FLAGS
-from pyraft_fast._refusals import NodePortInUse
 from pyraft_fast._tools.console import status
 from pyraft_fast._tools.data import query
 from pyraft_fast.errors import NoAnswer, RaftException, WrongPass

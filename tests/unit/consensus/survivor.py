@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from pyraft_fast._base.limits import KIB
 from pyraft_fast._consensus.log.wal import Wal
-from pyraft_fast._limits import KIB
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, packb, seal
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._native._wire import entry_of as entry_in

@@ -5,13 +5,13 @@ from __future__ import annotations
 import random
 from pathlib import Path
 
+from pyraft_fast._base.limits import ANCESTORS_MAX, INCARNATION_MAX, TOMBSTONES_MAX
+from pyraft_fast._base.serialization import unpackb
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.log import recovery, rescue
 from pyraft_fast._consensus.node import make_raft
 from pyraft_fast._ipc.system import OS
-from pyraft_fast._limits import ANCESTORS_MAX, INCARNATION_MAX, TOMBSTONES_MAX
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._serialization import unpackb
 from pyraft_fast._server.link.members import read_members
 from pyraft_fast._server.process.restore import import_snapshot
 from pyraft_fast._storage.snapshot import Meta, read_meta, write_snapshot

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._consensus import disk_space
 from pyraft_fast._consensus.disk_space import DiskSpace
-from pyraft_fast._limits import MIB
 from pyraft_fast.errors import StorageError, TryAgain
 from tests.sim.loop import JOB_SECONDS, HandLoop
 

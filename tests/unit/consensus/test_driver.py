@@ -9,6 +9,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._consensus import disk_space
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.resend import WAIT_SECONDS
@@ -23,7 +24,6 @@ from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.reads import LEASE_WANTED_TICKS
 from pyraft_fast._raft.work import Role
-from pyraft_fast._thresholds import thresholds
 from tests.unit.consensus.lone_driver import Bench, leading, until
 from tests.unit.raft.lease_holder import leased
 from tests.unit.raft.single import (

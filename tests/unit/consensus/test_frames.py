@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 from msgspec.structs import asdict
 
+from pyraft_fast._base.serialization import convert
 from pyraft_fast._consensus.membership.join import ProbeReply
 from pyraft_fast._consensus.transport import frames
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.snapshots import SnapshotOffer
 from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import FIRST_FRAME_BYTES_MAX, FrameReader, encode_frame, read_entries
-from pyraft_fast._serialization import convert
 from pyraft_fast.errors import ProtocolError
 from tests.support.twins.wire_twin import PREFIX
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._base.limits import APPEND_BYTES_MAX, INFLIGHT_BYTES_MAX, MIB
 from pyraft_fast._ipc import pipe
-from pyraft_fast._limits import APPEND_BYTES_MAX, INFLIGHT_BYTES_MAX, MIB
 from tests.unit.consensus.fake_serving import FakeServing, leader_of, until
 from tests.unit.consensus.nodes import PATIENT, Make, ask, make_cluster
 

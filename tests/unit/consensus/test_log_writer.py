@@ -31,7 +31,7 @@ from pyraft_fast._consensus.system import OS, ConsensusSystem
 from pyraft_fast._native._entry import KIND_COMMANDS, seal
 from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast._native._wire import HardState
-from pyraft_fast._platform import DESCRIPTORS
+from pyraft_fast._runtime.platform import DESCRIPTORS
 from pyraft_fast.errors import StorageError
 from tests.unit.consensus.lone_driver import job_of
 

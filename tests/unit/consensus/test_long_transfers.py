@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._consensus.transport.large_messages import Transfers
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._thresholds import thresholds
 from tests.unit.raft.single import lead, obey, raft_of, tick
 
 pytestmark = pytest.mark.from_source

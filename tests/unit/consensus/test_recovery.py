@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._base.limits import KIB
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.node import make_raft
-from pyraft_fast._limits import KIB
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.raft import Raft

@@ -2,12 +2,12 @@
 
 import pytest
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.copies import copy_small
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.view import DataView
 from pyraft_fast._native._keyspace import ReadHandler
-from pyraft_fast._thresholds import thresholds
 
 NOW_MS = 1_700_000_000_000
 

@@ -15,6 +15,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
+from pyraft_fast._base.limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log_export import LogExport
 from pyraft_fast._consensus.membership.readiness import PeerReadiness
@@ -31,7 +32,6 @@ from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotOffer
 from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.ring import clear, make_wakeup, wake
-from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._native._ring import Ring
 from pyraft_fast._native._wire import FrameReader

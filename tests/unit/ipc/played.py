@@ -10,7 +10,7 @@ from collections import deque
 from random import Random
 from typing import Any, NamedTuple
 
-from pyraft_fast._limits import SNAPSHOTS_KEPT
+from pyraft_fast._base.limits import SNAPSHOTS_KEPT
 from pyraft_fast._native import _entry
 from pyraft_fast._native._ring import SIZE_MIN
 

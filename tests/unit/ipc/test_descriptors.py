@@ -10,20 +10,20 @@ import pytest
 
 PROGRAM = """
 import os
-from pyraft_fast import _fork
+from pyraft_fast._runtime import fork
 
 log = os.open("log", os.O_WRONLY | os.O_CREAT)
 kept = os.open("kept", os.O_WRONLY | os.O_CREAT)
 high = os.dup2(log, 200)
 {prepare}
-_fork.release_all_but(kept)
+fork.release_all_but(kept)
 os.open("snapshot", os.O_WRONLY | os.O_CREAT)
 for fd in (1, log, kept, high):
     os.write(fd, b"line")
 """
 
 
-@pytest.mark.parametrize("prepare", ["", "os.close(1)", "_fork.DESCRIPTORS = 'not mounted'"])
+@pytest.mark.parametrize("prepare", ["", "os.close(1)", "fork.DESCRIPTORS = 'not mounted'"])
 def test_writes_to_released_descriptors_go_nowhere(tmp_path: Path, prepare: str) -> None:
     program = PROGRAM.format(prepare=prepare)
     subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True)

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast import _fork
 from pyraft_fast._ipc.sandbox import Sandbox
+from pyraft_fast._runtime import fork
 from tests import ROOT
 from tests.support.platform import LINUX_ONLY
 
@@ -120,15 +120,15 @@ def test_a_child_that_hangs_at_its_start_is_replaced(tmp_path: Path, monkeypatch
             (tmp_path / str(os.getpid())).touch()
             signal.pause()
 
-    monkeypatch.setattr(_fork, "probe_malloc", probe)
-    monkeypatch.setattr(_fork, "START_SECONDS_MAX", 20)
+    monkeypatch.setattr(fork, "probe_malloc", probe)
+    monkeypatch.setattr(fork, "START_SECONDS_MAX", 20)
     assert in_child(lambda: b"works") == b"works"
     assert [os.path.exists(f"/proc/{pid}") for pid in os.listdir(tmp_path)] == [False, False]
 
 
 def test_the_last_child_gets_its_chance_without_a_probe(monkeypatch) -> None:
-    monkeypatch.setattr(_fork, "probe_malloc", lambda _: signal.pause())
-    monkeypatch.setattr(_fork, "START_SECONDS_MAX", 0.1)
+    monkeypatch.setattr(fork, "probe_malloc", lambda _: signal.pause())
+    monkeypatch.setattr(fork, "START_SECONDS_MAX", 0.1)
     assert in_child(lambda: b"works") == b"works"
 
 

@@ -10,8 +10,8 @@ from typing import NoReturn
 
 import pytest
 
-from pyraft_fast import _forked_child
-from pyraft_fast._forked_child import ForkedChild, open_pipe
+from pyraft_fast._runtime import forked_child
+from pyraft_fast._runtime.forked_child import ForkedChild, open_pipe
 
 
 @pytest.mark.parametrize(("work", "code"), [(lambda _: 7, 7), (lambda _: sys.exit(0), 1)])
@@ -39,7 +39,7 @@ def test_a_failed_fork_closes_the_channel(monkeypatch) -> None:
     def refuse() -> NoReturn:
         raise BlockingIOError
 
-    monkeypatch.setattr(_forked_child, "fork", refuse)
+    monkeypatch.setattr(forked_child, "fork", refuse)
     ends = open_pipe()
     with pytest.raises(BlockingIOError):
         ForkedChild(lambda _: 0, ends)

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyraft_fast._base.limits import PIPE_FRAME_BYTES_MAX
 from pyraft_fast._ipc.pipe import (
     KEEP_BYTES,
     OPS,
@@ -36,7 +37,6 @@ from pyraft_fast._ipc.pipe import (
     encode,
     propose_head,
 )
-from pyraft_fast._limits import PIPE_FRAME_BYTES_MAX
 from pyraft_fast._native import _entry
 from pyraft_fast.errors import CommandError, InvariantError, ProtocolError
 from tests.support.pipes import feed

@@ -160,7 +160,7 @@ def test_the_current_folder_shadows_nothing(
 def test_the_child_loads_the_codecs_and_no_users_side(listener: socket.socket, lock: int) -> None:
     modules = report_of(listener, lock)["modules"]
     packages = {name.split(".")[1] for name in modules if "." in name}
-    assert packages <= {"_ipc", "_limits", "_native", "_serialization", "_thresholds", "errors"}
+    assert packages <= {"_base", "_ipc", "_native", "errors"}
     extensions = {name.rpartition(".")[2] for name in modules if "._native." in name}
     assert extensions <= {"_cython", "_entry", "_mailbox", "_raw_text", "_ring", "_system"}
 

@@ -12,7 +12,7 @@ import pytest
 from pydantic import SecretStr
 
 from pyraft_fast import Machine, Timers, read, write
-from pyraft_fast._redaction import SECRET_NAME, without_secret_values
+from pyraft_fast._output.redaction import SECRET_NAME, without_secret_values
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._preview import CELL_LENGTH_MAX, SINGLE_VALUES
 from pyraft_fast.testing import Cluster

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyraft_fast._base.limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._commands.state.codes import HASH, LIST, SET, SORTED_SET
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._native._entry import ChunkItems, Chunks, Packed, unpackb, unpacked
 from pyraft_fast.errors import ProtocolError
 from tests.support.samples import examples

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._limits import BATCH_COMMANDS_MAX, NESTING_MAX, RECORD_BYTES_MAX
+from pyraft_fast._base.limits import BATCH_COMMANDS_MAX, NESTING_MAX, RECORD_BYTES_MAX
 from pyraft_fast._native._entry import HEADER_SIZE, Batch, decode_record, packb, unpackb
 from pyraft_fast.errors import CommandError, InvariantError, ProtocolError
 from tests.fuzz.fuzz_entry import (

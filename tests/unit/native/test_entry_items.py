@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._limits import (
+from pyraft_fast._base.limits import (
     BULK_BYTES_MAX,
     NESTING_MAX,
     RECORD_BYTES_MAX,

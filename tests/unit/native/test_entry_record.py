@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._limits import RECORD_BYTES_MAX
+from pyraft_fast._base.limits import RECORD_BYTES_MAX
 from pyraft_fast._native import _entry
 from pyraft_fast._native._entry import (
     HEADER_SIZE,

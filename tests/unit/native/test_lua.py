@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._native._lua import NATIVE, LuaFunction, LuaState
 from pyraft_fast.errors import CommandError, ReplyError
 from pyraft_fast.protocol.replies import Map, Status

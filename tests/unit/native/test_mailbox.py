@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._limits import BATCH_COMMANDS_MAX, MAILBOX_BYTES
+from pyraft_fast._base.limits import BATCH_COMMANDS_MAX, MAILBOX_BYTES
 from pyraft_fast._native._mailbox import ADDED, ADDED_WAKE, NOT_ADDED, Mailbox
 from pyraft_fast.errors import InvariantError
 from tests.support.samples import IS_LONG

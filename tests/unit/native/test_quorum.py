@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast._limits import MEMBERS_MAX
+from pyraft_fast._base.limits import MEMBERS_MAX
 from pyraft_fast._native import _quorum
 from pyraft_fast._native._queues import Numbers
 from pyraft_fast._native._quorum import vote_result

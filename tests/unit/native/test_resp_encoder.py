@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast._limits import NESTING_MAX, REPLY_BYTES_MAX
+from pyraft_fast._base.limits import NESTING_MAX, REPLY_BYTES_MAX
 from pyraft_fast._native._resp import (
     Parser,
     ReplyParser,

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._limits import ARGC_MAX, BULK_BYTES_MAX, INLINE_BYTES_MAX, NESTING_MAX
+from pyraft_fast._base.limits import ARGC_MAX, BULK_BYTES_MAX, INLINE_BYTES_MAX, NESTING_MAX
 from pyraft_fast._native._resp import Parser, ReplyParser, encode_command
 from pyraft_fast.errors import ProtocolError, ReplyError
 from pyraft_fast.protocol.replies import Map, Push, Status, Verbatim

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyraft_fast._base.limits import RECORD_BYTES_MAX, RING_BYTES
 from pyraft_fast._ipc import ring as doorbells
-from pyraft_fast._limits import RECORD_BYTES_MAX, RING_BYTES
 from pyraft_fast._native import _ring
 from pyraft_fast._native._ring import Ring
 from pyraft_fast.errors import InvariantError

@@ -15,10 +15,10 @@ from random import Random
 
 import pytest
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.ring import wake
 from pyraft_fast._ipc.spawn import Child, start_child
-from pyraft_fast._limits import MIB
 from pyraft_fast._native._ring import Ring
 from tests.support.ring_player import (
     Gone,

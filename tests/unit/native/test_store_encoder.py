@@ -19,6 +19,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyraft_fast._base.limits import KIB, MIB
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import (
@@ -32,7 +33,6 @@ from pyraft_fast._commands.types import (
 )
 from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup
 from pyraft_fast._ipc.sandbox import Sandbox
-from pyraft_fast._limits import KIB, MIB
 from pyraft_fast._native._entry import packb, packed, unpackb
 from pyraft_fast._native._keyspace import Deadlines, KeyTracker
 from pyraft_fast._native._snapshot import StoreEncoder

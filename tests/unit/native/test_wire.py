@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
+from pyraft_fast._base.limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._wire import (
     Entry,
     FrameReader,

@@ -12,7 +12,7 @@ import traceback
 from functools import partial
 from random import Random
 
-from pyraft_fast._limits import UNCOMMITTED_BYTES_MAX
+from pyraft_fast._base.limits import UNCOMMITTED_BYTES_MAX
 from pyraft_fast._raft.membership import VOTER
 from pyraft_fast._raft.work import RaftConfig, Role
 from pyraft_fast.errors import RaftException

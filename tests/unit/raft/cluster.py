@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
+from pyraft_fast._base.limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG
 from pyraft_fast._native._wire import FrameReader, HardState, decode_message, encode_message
 from pyraft_fast._raft.membership import Member, Membership

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._limits import LOG_RELEASED_BYTES_MIN
+from pyraft_fast._base.limits import LOG_RELEASED_BYTES_MIN
 from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft.log import UNKNOWN, EntryLog
 from pyraft_fast._raft.membership import Membership

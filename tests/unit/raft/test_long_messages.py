@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast._limits import PROBE_BYTES_MAX
+from pyraft_fast._base.limits import PROBE_BYTES_MAX
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.progress import PROBE
 from pyraft_fast._raft.replication import on_partial_message

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyraft_fast._limits import MEMBERS_MAX, TOMBSTONES_MAX
+from pyraft_fast._base.limits import MEMBERS_MAX, TOMBSTONES_MAX
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft.membership import LEARNER, OBSERVER, Member, Membership

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._entry import KIND_COMMANDS
 from pyraft_fast._raft import state as state_module
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftConfig
-from pyraft_fast._thresholds import thresholds
 from tests.unit.raft.cluster import Cluster
 from tests.unit.raft.single import CONFIG, accept, lead, members, obey, raft_of, tick
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._limits import BULK_BYTES_MAX
+from pyraft_fast._base.limits import BULK_BYTES_MAX
 from pyraft_fast._native._rdb import crc64, unpack
 from pyraft_fast._rdb.packed import intset, listpack, ziplist, zipmap
 from pyraft_fast._rdb.reader import RdbReader

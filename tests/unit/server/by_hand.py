@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import _forked_child
+from pyraft_fast._runtime import forked_child
 from pyraft_fast._server.apply import applier as apply
 from pyraft_fast._server.shard import turn
 from pyraft_fast._server.snapshots import loader, snapshot
@@ -74,10 +74,10 @@ class Children:
             "_in_thread",
             lambda writer, job: writer._loop.run_in_executor(None, job),
         )
-        patch.setattr(_forked_child, "fork", lambda: next(PIDS))
+        patch.setattr(forked_child, "fork", lambda: next(PIDS))
         patch.setattr(snapshot, "StallWatch", lambda *_: None)
         replaced = {"pipe": self._make_pipe, "waitpid": self._waitpid, "kill": self._kill}
-        patch.setattr(_forked_child, "os", SimpleNamespace(**{**vars(os), **replaced}))
+        patch.setattr(forked_child, "os", SimpleNamespace(**{**vars(os), **replaced}))
         for sync in ("fdatasync", "fsync_dir"):  # these tests have no power cuts
             patch.setattr(type(OS_DISK), sync, lambda *_: None)
 

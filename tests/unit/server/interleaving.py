@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._limits import ANSWER_SECONDS_MAX
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.consensus import ConsensusRequest

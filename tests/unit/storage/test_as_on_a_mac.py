@@ -12,7 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pyraft_fast._platform import DESCRIPTORS
+from pyraft_fast._runtime.platform import DESCRIPTORS
 from pyraft_fast._server.process.restore import Backup
 from pyraft_fast._server.relay import rendezvous
 from pyraft_fast._storage.inputs import unpacked

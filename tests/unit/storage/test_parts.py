@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyraft_fast._base.limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast._limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._native._entry import (
     HEADER_SIZE,
     KIND_CHUNK,

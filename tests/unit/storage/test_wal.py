@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast import _limits
+from pyraft_fast._base import limits
 from pyraft_fast._consensus.log.wal import LARGE_GROUP_BYTES, Wal
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_NOOP
 from pyraft_fast._native._wire import HardState
@@ -336,13 +336,13 @@ def test_a_prepared_segment_is_used_and_leftovers_are_removed():
 
 def test_the_first_segment_of_a_log_is_short_and_the_next_is_not():
     disk = FakeDisk()
-    driver = opened(disk, _limits.SEGMENT_BYTES)
+    driver = opened(disk, limits.SEGMENT_BYTES)
     state = HardState(1, NID, 0)
     for index in range(1, 5):
-        driver.append(state, [record(index, 1, b"x" * (_limits.FIRST_SEGMENT_BYTES // 3))], index)
+        driver.append(state, [record(index, 1, b"x" * (limits.FIRST_SEGMENT_BYTES // 3))], index)
     driver.sync()
     sizes = [disk.size(disk.open(f"{FOLDER}/{name}")) for name in sorted(disk.listdir(FOLDER))]
-    assert sizes == [_limits.FIRST_SEGMENT_BYTES, _limits.SEGMENT_BYTES]
+    assert sizes == [limits.FIRST_SEGMENT_BYTES, limits.SEGMENT_BYTES]
     driver.close()
     assert driver.open().last == 4
 

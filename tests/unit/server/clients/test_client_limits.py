@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._base.limits import FILES_KEPT, MIB
 from pyraft_fast._commands.state.footprint import Footprint
-from pyraft_fast._limits import FILES_KEPT, MIB
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.clients import acceptor
 from pyraft_fast._server.clients.subscriptions import SUBSCRIPTION_BYTES

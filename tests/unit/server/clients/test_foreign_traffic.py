@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pyraft_fast._limits import FILES_KEPT
+from pyraft_fast._base.limits import FILES_KEPT
 from tests.unit.server.fake import eventually, running
 
 

@@ -3,8 +3,8 @@
 import pytest
 import redis
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import dump
-from pyraft_fast._thresholds import thresholds
 from tests.unit.server.fake import eventually, running
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._limits import MONITORS_MAX, SUBSCRIBER_BYTES_MAX
+from pyraft_fast._base.limits import MONITORS_MAX, SUBSCRIBER_BYTES_MAX
 from pyraft_fast._server.clients.redaction import quoted, shortened, without_secrets
 from pyraft_fast._server.dispatch import command_stats
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch, Times

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.limits import BATCH_COMMANDS_MAX
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._limits import BATCH_COMMANDS_MAX
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import transactions
 from pyraft_fast._server.writes import propose

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import redis
 
+from pyraft_fast._base.limits import WATCH_BYTES_MAX
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state import watches
@@ -20,7 +21,6 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._legacy.commands.entries import as_replayed
-from pyraft_fast._limits import WATCH_BYTES_MAX
 from pyraft_fast._native import _entry
 from pyraft_fast._server.clients.watches import ClientWatches
 from pyraft_fast._server.upgrades.apply_stall import check_known

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.limits import NESTING_MAX, REPLY_BYTES_MAX
 from pyraft_fast._commands.noop import idle
-from pyraft_fast._limits import NESTING_MAX, REPLY_BYTES_MAX
 from pyraft_fast.future import Future
 from tests.unit.server.fake import running
 

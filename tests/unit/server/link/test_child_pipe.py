@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.limits import MAILBOX_BYTES
 from pyraft_fast._ipc.ring import Ring, make_wakeup
 from pyraft_fast._ipc.system import System
-from pyraft_fast._limits import MAILBOX_BYTES
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._server.link.child import ConsensusChild
 

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.eviction import Policy
 from pyraft_fast._commands.growth import no_growth
 from pyraft_fast._commands.state.footprint import Footprint
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._limits import MIB
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.upgrades.agreement import Program, encode

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast import common
-from pyraft_fast._fork import NICENESS
 from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._runtime.fork import NICENESS
 from pyraft_fast._server.process import engine
 from pyraft_fast._server.snapshots import loader, policy, snapshot
 from pyraft_fast._storage.snapshot import read_items, read_meta

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import raft
-from pyraft_fast._limits import READ_AGE_MS_MAX
+from pyraft_fast._base.limits import READ_AGE_MS_MAX
 from pyraft_fast._native import _entry
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast.errors import ConfigError

@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.codes import STREAM, freeze
@@ -13,7 +14,6 @@ from pyraft_fast._server.sharding import chunks, edits
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import KEY, STORE
-from pyraft_fast._thresholds import thresholds
 from pyraft_fast.errors import RaftException
 from tests.e2e.sharding.moves import moving as moving
 

@@ -9,12 +9,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from pyraft_fast import RaftNode, raft
+from pyraft_fast._base.serialization import packb
 from pyraft_fast._commands.admin.shared_settings import SHARE
 from pyraft_fast._commands.spec import READ, SPECS, WRITE, spec_for
 from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
 from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, slot_of
-from pyraft_fast._serialization import packb
 from pyraft_fast._server.sharding import chunks, keys
 from pyraft_fast._server.sharding.backups import BackupParts
 from pyraft_fast._server.sharding.codec import encode

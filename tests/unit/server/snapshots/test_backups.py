@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import Any
 
-from pyraft_fast._limits import BACKUPS_MAX, SNAPSHOT_CHUNK_BYTES
+from pyraft_fast._base.limits import BACKUPS_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._server.snapshots.backups import IDLE_SECONDS, Backups
 from pyraft_fast.errors import CommandError, StorageError, TryAgain
 from pyraft_fast.future import Future

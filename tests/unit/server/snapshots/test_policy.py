@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._limits import MIB
+from pyraft_fast._base.limits import MIB
 from pyraft_fast._server.snapshots import policy, replay_cost
 from pyraft_fast._server.snapshots.policy import LogGrowth, bytes_left, share_of_limit
 from tests.unit.server.fake import FakeLog, eventually, running, service

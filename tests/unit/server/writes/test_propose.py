@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import _limits
+from pyraft_fast._base import limits
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
@@ -172,16 +172,16 @@ def test_a_batch_whose_clients_were_told_does_not_grow() -> None:
 def test_a_batch_grows_to_no_more_commands_than_an_entry_may_have() -> None:
     bench = Bench()
     bench.pipe.grows = True
-    bench.turn(_limits.BATCH_COMMANDS_SOFT - 2)
+    bench.turn(limits.BATCH_COMMANDS_SOFT - 2)
     bench.turn(3)
     bench.turn(2)
-    assert bench.pipe.counts == [_limits.BATCH_COMMANDS_SOFT - 2, 5]
+    assert bench.pipe.counts == [limits.BATCH_COMMANDS_SOFT - 2, 5]
 
 
 def test_bytes_in_flight_are_bounded_but_a_lone_batch_is_always_sent(monkeypatch) -> None:
     bench = Bench()
     proposer = bench.proposer
-    size = _limits.BATCH_BYTES_SOFT  # closes a batch
+    size = limits.BATCH_BYTES_SOFT  # closes a batch
     monkeypatch.setattr(bounds, "window_bytes_min", size * 5 // 2)
     proposer.flow.bytes_max = size * 5 // 2
     for _ in range(4):
@@ -256,10 +256,10 @@ def test_without_a_leader_the_answer_comes_before_quick_clients_give_up() -> Non
     proposer.sweep(began + 1.5)
     assert sender.answers == waiter.answers == []
     proposer.set_serving(True)
-    proposer.sweep(began + _limits.LEADERLESS_SECONDS_MAX)
+    proposer.sweep(began + limits.LEADERLESS_SECONDS_MAX)
     assert sender.answers == waiter.answers == [], "somebody leads: it may yet succeed"
     proposer.set_serving(False)
-    proposer.sweep(began + _limits.LEADERLESS_SECONDS_MAX - 0.1)
+    proposer.sweep(began + limits.LEADERLESS_SECONDS_MAX - 0.1)
     assert (sender.answers, waiter.answers) == (["Uncertain"], ["ClusterDown"])
 
 
@@ -299,7 +299,7 @@ def test_a_slow_reader_does_not_shorten_the_deadlines_of_other_clients() -> None
 def test_piggybacked_reads_between_waiting_writes_stay_within_their_limit() -> None:
     """The remaining reads stay queued on their connection, as do the commands after them."""
     bench = Bench()
-    piggybacks_left, origin = _limits.BATCH_READS_MAX, Told()
+    piggybacks_left, origin = limits.BATCH_READS_MAX, Told()
     waiting(bench, origin, "w" + "r" * 3 * piggybacks_left + "wrw", 0.0)
     bench.proposer.propose_queued(origin)
     assert len(bench.proposer.open.ops) == 1 + piggybacks_left
@@ -329,5 +329,5 @@ def test_a_write_that_waited_behind_others_does_not_blame_a_missing_leader() -> 
     for origin in (Told(), writer):
         bench.proposer.write(origin, ["incr", "n"], 0)
         bench.loop.turn()
-    bench.proposer.sweep(bench.loop.now + _limits.ANSWER_SECONDS_MAX)
+    bench.proposer.sweep(bench.loop.now + limits.ANSWER_SECONDS_MAX)
     assert errors[0].wire().startswith("CLUSTERDOWN earlier writes have not reached a majority")

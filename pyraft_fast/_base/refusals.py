@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from pyraft_fast._limits import SLOTS
+from pyraft_fast._base.limits import SLOTS
 from pyraft_fast.errors import CommandError, Moved, RaftException, ReplyError, StartError, TryAgain
 
 _UNKNOWN_COMMAND: Final = re.compile(r"ERR (unknown command '([^']*)'.*)")

@@ -9,7 +9,7 @@ result (law 13), so our tests run those paths with little data:
 `tests/support/thresholds.py` draws all of them from a seed. They are not settings for users.
 
 A size belongs here if larger data run code that smaller data do not. Limits, which refuse
-something, are in `_limits.py`. The capacity of a buffer, or of a page inside one data structure,
+something, are in `limits.py`. The capacity of a buffer, or of a page inside one data structure,
 stays with that structure, whose own tests fill it many times over.
 """
 
@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._limits import KIB
+from pyraft_fast._base.limits import KIB
 
 _subscribers: Final[list[Callable[[], object]]] = []
 

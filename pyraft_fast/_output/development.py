@@ -26,7 +26,10 @@ STOPPING_SUFFIX: Final = ".stopping"  # of a file next to it
 STARTED_SUFFIX: Final = ".started"
 WARNINGS_SUFFIX: Final = ".warnings"  # of a folder with an empty file for each logged warning
 WARNINGS_MAX: Final = 1000  # that one process compares with those of the others
-LIBRARY_FOLDERS: Final = tuple(os.path.dirname(path) + os.sep for path in (os.__file__, __file__))
+LIBRARY_FOLDERS: Final = (
+    os.path.dirname(os.__file__) + os.sep,
+    os.path.dirname(os.path.dirname(__file__)) + os.sep,
+)
 INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
 # For a log entry that has another outcome, and for one whose handler is gone.
 ACCEPT_ADVICE: Final = (

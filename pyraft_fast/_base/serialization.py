@@ -17,7 +17,7 @@ from typing import Annotated, Any, Final, NoReturn, TypeAlias, TypeVar
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 import msgspec
 
-from pyraft_fast._limits import NESTING_MAX, RECORD_BYTES_MAX
+from pyraft_fast._base.limits import NESTING_MAX, RECORD_BYTES_MAX
 from pyraft_fast.errors import CommandError, ProtocolError
 
 T = TypeVar("T")

@@ -8,7 +8,7 @@ import signal
 from collections.abc import Callable
 from typing import BinaryIO, Generic, Protocol, TypeVar
 
-from pyraft_fast._fork import fork, fork_for_program
+from pyraft_fast._runtime.fork import fork, fork_for_program
 
 
 class Channel(Protocol):

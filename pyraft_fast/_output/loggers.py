@@ -18,7 +18,7 @@ from functools import partial
 from threading import get_ident
 from typing import Any, Final
 
-from pyraft_fast._development import is_first_to_log, is_under_dev
+from pyraft_fast._output.development import is_first_to_log, is_under_dev
 
 WAIT_SECONDS_MAX: Final = 0.5  # a handler may block for good, as on a full pipe
 POLL_SECONDS: Final = 0.001

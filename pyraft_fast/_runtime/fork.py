@@ -20,7 +20,7 @@ from functools import partial
 from typing import Final
 
 from pyraft_fast._native._forking import bare_fork, probe_malloc, wait_readable
-from pyraft_fast._platform import DESCRIPTORS, has_default_policy, set_batch
+from pyraft_fast._runtime.platform import DESCRIPTORS, has_default_policy, set_batch
 
 NICENESS: Final = 5  # gives the child about a third of a contended CPU
 START_SECONDS_MAX: Final = 1.0  # to keep trying, and to wait for one child; nobody is served
@@ -47,7 +47,7 @@ def fork_for_program() -> int:
     That code may free what any thread has allocated, and would be blamed if it hung there. So this
     child tries all of malloc's locks, which takes longer.
     """
-    from pyraft_fast._thread_pools import use_one_thread  # ctypes is slow to import
+    from pyraft_fast._runtime.thread_pools import use_one_thread  # ctypes is slow to import
 
     pid = _fork_checked(partial(probe_malloc, True))
     if pid == 0:

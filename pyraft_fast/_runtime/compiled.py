@@ -1,4 +1,4 @@
-"""`mypyc_attr` for the modules that mypyc compiles (see setup.py), without a run-time dependency.
+"""`mypyc_attr` for the modules that mypyc compiles, without a run-time dependency.
 
 `mypyc_attr(allow_interpreted_subclasses=True)` lets Python classes inherit from a compiled class.
 The simulator does that to inspect each step.

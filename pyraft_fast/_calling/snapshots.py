@@ -19,8 +19,8 @@ from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._ipc.spawn import interpreter
-from pyraft_fast._loggers import get_logger
-from pyraft_fast._progress import ProgressLine
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.snapshot import read_items, read_meta

@@ -1,0 +1,1 @@
+"""Output for people: loggers, progress lines, hidden secrets and the reports to `dev`."""
