@@ -91,6 +91,7 @@ def _typed(path: Path) -> Extension:
 def _with_cython(extensions: list[Extension], directives: dict[str, Any]) -> list[Extension]:
     # Cython does not notice that directives have changed, so each set has a folder of its own.
     folder = hashlib.sha256(repr(sorted(directives.items())).encode()).hexdigest()[:8]
+    _delete_stale_translations(Path(f"build/cython/{folder}/ext"))
     extensions = cythonize(
         extensions,
         compiler_directives=directives,
@@ -105,6 +106,15 @@ def _with_cython(extensions: list[Extension], directives: dict[str, Any]) -> lis
         # Set only now, or Cython would list them in the C file, and a new one would miss the cache.
         extension.depends = options.HEADERS
     return extensions
+
+
+def _delete_stale_translations(folder: Path) -> None:
+    """Cython looks for a .pyx file's own .pxd only next to it, so it misses changes in ours."""
+    declarations = {path.stem: path for path in Path("pyraft_fast/_native").glob("*.pxd")}
+    changed = max(path.stat().st_mtime for path in declarations.values())  # they import each other
+    for path in folder.rglob("*.c"):
+        if path.stem in declarations and path.stat().st_mtime < changed:
+            path.unlink()
 
 
 def _with_mypyc(sources: list[str]) -> list[Extension]:
