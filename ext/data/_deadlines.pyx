@@ -13,14 +13,20 @@ That is about 40 bytes per key, and every change takes logarithmic time.
 
 Logs rely on the order in which keys expire: the log's clock before dates, then by time, and then by
 the key's text, or its `repr` if it is no str. All other orders differ from node to node.
+
+The fields of hashes use the same table (`_deadlines_fields.pxi`).
 """
 
 cimport cython
+from cpython.dict cimport PyDict_Check, PyDict_Next, PyDict_SetItem
 from cpython.long cimport PyLong_AsLongLongAndOverflow
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from cpython.object cimport Py_EQ, PyObject
 from cpython.ref cimport Py_INCREF, Py_XDECREF
 from libc.stdint cimport INT64_MAX, UINT32_MAX, int64_t, uint32_t
+from libc.string cimport memcpy
+
+from pyraft_fast._native._raw_text cimport RawText
 
 cdef extern from "Python.h":
     # These borrow their arguments, so a snapshot's fork writes to no key.
@@ -234,3 +240,6 @@ cdef class DeadlineTable:
     def first_after(self, int64_t now_ms, /):
         """The earliest deadline by the log's clock that has not passed, or else 2**63 - 1."""
         return first_after(&self.arrays, 0, now_ms)
+
+
+include "_deadlines_fields.pxi"

@@ -18,10 +18,13 @@ cdef inline bint is_before(Arrays* arrays, uint32_t first, uint32_t second) exce
         return time_of(one) < time_of(other)
     if PyUnicode_CheckExact(one.key) and PyUnicode_CheckExact(other.key):
         return PyUnicode_Compare(one.key, other.key) < 0
-    return rank_of(<object> one.key) < rank_of(<object> other.key)
+    return rank_of(arrays, <object> one.key) < rank_of(arrays, <object> other.key)
 
 
-cdef tuple rank_of(object key):
+cdef tuple rank_of(Arrays* arrays, object key):
+    """Order keys with equal deadlines. Logs rely on both of these rules, so neither may change."""
+    if arrays.has_field_order:
+        return (1, key) if type(key) is str else (0, repr(key))
     return (key, 0) if type(key) is str else (repr(key), 1)
 
 

@@ -18,9 +18,7 @@ from itertools import islice
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
-from cpython.dict cimport (
-    PyDict_Check, PyDict_Contains, PyDict_GetItemWithError, PyDict_Next, PyDict_Size,
-)
+from cpython.dict cimport PyDict_Check, PyDict_Contains, PyDict_Next, PyDict_Size
 from cpython.mem cimport PyMem_Free, PyMem_Malloc, PyMem_Realloc
 from cpython.object cimport PyObject, PyTypeObject
 from cpython.unicode cimport PyUnicode_AsEncodedString

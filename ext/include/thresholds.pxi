@@ -5,6 +5,7 @@ from pyraft_fast._base import thresholds
 cdef struct Thresholds:
     Py_ssize_t digested_keys_max
     Py_ssize_t freed_values_max
+    Py_ssize_t growing_positions_min
     Py_ssize_t idle_long_list_min
     Py_ssize_t long_list_min
     Py_ssize_t packed_cost_max

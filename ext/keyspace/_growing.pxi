@@ -7,32 +7,30 @@
 cdef extern from "dict_growth.h":
     ctypedef struct dict_growth:
         void* table
-        const void* from_table "from"
+        Py_ssize_t place
         size_t bytes
     const void* dict_table_id(object data) noexcept
     Py_ssize_t dict_places(object data) noexcept
     Py_ssize_t PyDict_GET_SIZE(object data) noexcept
     bint dict_growth_check() noexcept
     bint dict_swap(object one, object other) noexcept
-    bint dict_growth_is_due(object data) noexcept
-    void dict_growth_begin(dict_growth* growth, object data) noexcept
-    void dict_growth_step(dict_growth* growth, object data, Py_ssize_t steps) noexcept
-    void dict_growth_removed(dict_growth* growth, Py_hash_t removed) noexcept
+    bint dict_growth_is_due(object data, Py_ssize_t positions_min) noexcept
+    bint dict_growth_step(
+        dict_growth* growth, data, Py_ssize_t positions_min, Py_ssize_t extra, bint may_switch
+    ) noexcept
     void dict_growth_end(dict_growth* growth) noexcept
 
 cdef enum:
     KEYS_PER_STEP = 64
-    POSITIONS_PER_STEP = 64 * KEYS_PER_STEP
 
 layout_holds = dict_growth_check()
 
 
 cdef class GrowingDict(dict):
-    """Call `cancel_growth` before changing this dict by any means other than `put` and `drop`."""
+    """Call `cancel_growth` before a change that may move keys, unless `put` makes it."""
 
     cdef dict_growth growth
     cdef size_t added  # keys, ever
-    cdef Py_ssize_t gaps  # the positions of deleted keys that `growth` knows of
     cdef readonly size_t generation  # changes whenever a position may have got another key
 
     def __dealloc__(self):
@@ -53,19 +51,6 @@ cdef class GrowingDict(dict):
                 self.grow()
         return 0
 
-    @property
-    def growth_bytes(self):
-        """The size of the next table, while that is being built."""
-        return self.growth.bytes
-
-    cdef inline int drop(self, object key) except -1:
-        """Remove a key. Raises KeyError."""
-        PyDict_DelItem(self, key)
-        if self.growth.table is not NULL and self.growth.from_table == dict_table_id(self):
-            self.gaps += 1
-            dict_growth_removed(&self.growth, hash(key))
-        return 0
-
     cdef int cancel_growth(self) except -1:
         """Give up the next table, if one is being made."""
         self.generation += 1
@@ -84,20 +69,7 @@ cdef class GrowingDict(dict):
                     PyDict_SetItem(target, key, value)
         return 0
 
-    cdef inline Py_ssize_t count_gaps(self) noexcept:
-        return dict_places(self) - PyDict_Size(self)
-
-    cdef int grow(self) except -1:
+    cdef void grow(self) noexcept:
         """Take a step towards the next table if this one is nearly full."""
-        if self.growth.table is not NULL and (
-            self.growth.from_table != dict_table_id(self) or self.gaps != self.count_gaps()
-        ):
-            self.cancel_growth()  # a program has called methods of `dict` itself
-        if self.growth.table is NULL and dict_growth_is_due(self):
-            dict_growth_begin(&self.growth, self)
-            self.gaps = self.count_gaps()
-        if self.growth.table is not NULL:
-            dict_growth_step(&self.growth, self, POSITIONS_PER_STEP)
-            if self.growth.table is NULL:
-                self.generation += 1
-        return 0
+        if dict_growth_step(&self.growth, self, sizes.growing_positions_min, 0, True):
+            self.generation += 1

@@ -87,6 +87,7 @@ include "_keyspace_reading.pxi"
 include "_keyspace_storable.pxi"
 include "_keyspace_deadlines.pxi"
 include "_keyspace_packed.pxi"
+include "_keyspace_growth.pxi"
 include "_keyspace_strings.pxi"
 include "_keyspace_views.pxi"
 include "_keyspace_raw.pxi"
@@ -112,6 +113,7 @@ cdef class Keyspace(GrowingDict):
     cdef Deadlines deadlines  # deadlines of its keys, if it has some
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
     cdef object warm  # their keys, oldest first
+    cdef dict next_tables  # of its large values, by key; see _keyspace_growth.pxi
     cdef Py_ssize_t scanned  # the work of views; see sizes.view_elements_max
     cdef public bint keeps_raw  # its containers may hold raw texts; see _keyspace_raw.pxi
     cdef set exposed  # the keys of large containers that hold none, and get none
@@ -123,6 +125,7 @@ cdef class Keyspace(GrowingDict):
         self.warm_max = -1
         self.warm = deque()
         self.exposed = set()
+        self.next_tables = {}
 
     def __init__(self, KeyTracker tracker=None, /):
         """Keyspaces that share `tracker` are tracked together."""
@@ -139,6 +142,18 @@ cdef class Keyspace(GrowingDict):
         if self.clear_deadline(key):
             self.tracker.notes.note_dropped_expiry(key)
         return 0
+
+    # Growth
+
+    @property
+    def growth_bytes(self):
+        """The size of the tables that are being built, for the keys and for large values."""
+        cdef NextTable table
+        return self.growth.bytes + sum([table.growth.bytes for table in self.next_tables.values()])
+
+    def grow_some(self, /):
+        """Continue to build the tables of values. Returns whether another call is worthwhile."""
+        return grow_idle_values(self)
 
     # Packed values
 
@@ -265,6 +280,7 @@ cdef class Keyspace(GrowingDict):
             if new_kind is None or self.warm_max < 0 or self.tracker.needs_value(key):
                 return None
             return open_view(self, key, None, _codes[new_kind], words, True)
+        grow_value(self, key, found)
         stored = <object> found
         if is_packed(found) and not self.tracker.needs_value(key):
             view = open_view(self, key, stored, (<packed_value*> found).code, words, True)
@@ -413,6 +429,8 @@ cdef class Keyspace(GrowingDict):
     cdef object fetched(self, object key, PyObject* found):
         """The value `found` at `key`, as it is handed out and tracked."""
         self.tracker.guard.change(key)
+        if self.tracker.in_write_handler():
+            grow_value(self, key, found)
         value = self.held(key, found)
         if self.tracker.in_machine_write() and not is_fixed(<PyObject*> value):
             expose(self, key, value)
@@ -445,7 +463,10 @@ cdef class Keyspace(GrowingDict):
         """Like `get`, for built-in handlers that may change a container in place."""
         self.tracker.guard.change(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
-        return None if found is NULL else self.lent(key, self.held(key, found), is_digested)
+        if found is NULL:
+            return None
+        grow_value(self, key, found)
+        return self.lent(key, self.held(key, found), is_digested)
 
     cdef object lent(self, object key, object value, bint is_digested):
         if not is_fixed(<PyObject*> value):
@@ -507,7 +528,7 @@ cdef class Keyspace(GrowingDict):
     def __delitem__(self, key, /):
         self.tracker.check_change(key)
         self.tracker.expire(key)
-        self.drop(key)
+        PyDict_DelItem(self, key)
         if self.tracker.in_write_handler():
             self.clear_deadline(key)
         if self.tracker.is_recording():
@@ -528,7 +549,7 @@ cdef class Keyspace(GrowingDict):
             value = self.handed(key, value)
             self.tracker.stored.take(key, value)
             self.clear_deadline(key)
-        self.drop(key)
+        PyDict_DelItem(self, key)
         if self.tracker.is_recording():
             self.tracker.note_write(key)
         return value

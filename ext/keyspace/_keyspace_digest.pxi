@@ -88,7 +88,7 @@ cdef enum:
     FORM_RUN = 32  # a deque
     FORM_ITEMS = 33  # its members lie in order in `items`
     FORM_SCORES = 34  # `scores` maps members to floats, `entries` sorts them
-    FORM_TREE = 35  # a dict of another kind; its `timetables`, if any, hold deadlines
+    FORM_TREE = 35  # a dict of another kind; it may have `field_deadlines`
     FORM_BLOCKS = 36  # counts as a deque; `between` gives some elements
 
 RUN = FORM_RUN
@@ -221,6 +221,19 @@ cdef u64 mapping(object items, int tag, int level) except? 0:
     return mixed(mixed(tag, <u64>size), total)
 
 
+cdef u64 deadlines_on(DeadlineTable table, bint is_date, int level) except? 0:
+    """The deadlines on one clock, which count as a dict of fields and positive times."""
+    cdef Py_ssize_t size = table.arrays.heaps[is_date].count, place
+    cdef size_t number
+    cdef u64 total = 0
+    if level < LEVELS and size <= limit_at(level):
+        for place in range(size):
+            number = table.arrays.heaps[is_date].items[place]
+            field = <object> table.arrays.entries[number].key
+            total += mixed(walk(field, level + 1), walk(abs(table.deadline_at(number)), level + 1))
+    return mixed(mixed(IS_DICT, <u64>size), total)
+
+
 cdef u64 unordered(object items, Py_ssize_t size, int level) except? 0:
     """A set, given as an iterator over it."""
     cdef u64 total = 0
@@ -292,8 +305,10 @@ cdef u64 known(object value, int form, int level) except? 0:
         return scored(value, level)
     if form == FORM_TREE:
         state = mapping(value, FORM_TREE, level)
-        for timetable in getattr(value, "timetables", ()):
-            state = mixed(state, mapping(timetable, IS_DICT, level))
+        deadlines = getattr(value, "field_deadlines", None)
+        if deadlines is not None:
+            state = mixed(state, deadlines_on(deadlines, False, level))
+            state = mixed(state, deadlines_on(deadlines, True, level))
         return state
     items = value.items
     if not (PyList_Check(items) or PyTuple_Check(items)):

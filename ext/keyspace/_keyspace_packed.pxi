@@ -12,6 +12,8 @@ cdef enum:
 cdef object _pack = _entry.packed
 cdef object _unpack = _entry.unpacked
 cdef PyTypeObject* _packed_kind = <PyTypeObject*> <PyObject*> _entry.Packed
+cdef PyTypeObject* _set_kind = NULL
+cdef PyTypeObject* _sorted_set_kind = NULL
 cdef object _long_kind = None
 cdef dict _codes = {}  # type codes by type
 cdef dict _kinds = {}  # types of ours by type code
@@ -20,7 +22,12 @@ cdef int[256] _forms_by_code  # 0 for the type codes that have no view
 
 def pack_as(kind, int code, /):
     """Allow values of exactly this type to be packed, under their snapshot type code."""
+    global _set_kind, _sorted_set_kind
     _codes[kind] = code
+    if _forms.get(kind) == FORM_ITEMS:
+        _set_kind = <PyTypeObject*> kind
+    elif _forms.get(kind) == FORM_SCORES:
+        _sorted_set_kind = <PyTypeObject*> kind
     if kind in _forms:
         _kinds[code] = kind
     if _forms.get(kind) != FORM_TREE:

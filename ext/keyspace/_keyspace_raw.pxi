@@ -1,7 +1,7 @@
 # Raw texts in the data; see _raw_text.pyx. Included by _keyspace.pyx.
 #
-# They are the values of a hash, the elements of a list or the words of a stream, never anything
-# deeper. A raw string is stored as a packed one.
+# They are the values of a hash or the elements of a list, never anything deeper. A raw string is
+# stored as a packed one, and a stream stores all of its words as bytes.
 #
 # Before a program gets a container, `expose` decodes its raw texts in place. While the program
 # holds it, built-in commands add no new ones (`takes_raw`). A large container also stays like that
@@ -74,19 +74,7 @@ cdef Py_ssize_t decode_container(object value) except -1:
         count += decode_elements(value.middle.front)
         for block in list(value.middle.blocks):
             count += decode_elements(block) if type(block) is list else 1
-    elif form == FORM_ITEMS and hasattr(value, "entries"):  # a stream
-        for block in list(value.entries.blocks):
-            count += decode_entries(block)
     return count
-
-
-cdef Py_ssize_t decode_entries(list block) except -1:
-    cdef Py_ssize_t at
-    for at, entry in enumerate(block):
-        as_text = decode_raw(entry)
-        if at < len(block) and block[at] is entry:  # unless another thread has trimmed it
-            block[at] = as_text
-    return len(block)
 
 
 cdef Py_ssize_t decode_fields(object fields) except -1:

@@ -18,7 +18,7 @@ cdef object _created = object()  # in `placed`: the container is new, and so is 
 
 cdef inline bint has_lifetimes(object value) except -1:
     """Whether it is a hash whose fields expire. They do so only while it stays at its key."""
-    return Py_TYPE(value) != &PyDict_Type and PyDict_Check(value) and hasattr(value, "timetables")
+    return type(value) is not dict and PyDict_Check(value) and hasattr(value, "field_deadlines")
 
 
 cdef inline bint is_large_deque(object value) except -1:

@@ -1,5 +1,10 @@
 # Incremental decoding of a large value. Included by _entry.pyx.
 
+cdef enum:
+    KEEPS_ENCODED = -2
+
+ENCODED_ELEMENTS = KEEPS_ENCODED  # as a `raw_depth`: return each element of a list as its bytes
+
 
 @cython.final
 cdef class StepDecoder:
@@ -27,9 +32,13 @@ cdef class StepDecoder:
     def __init__(self, buffer, int raw_depth=NO_DEPTH, /):
         """Start decoding the single value that fills `buffer`. Raises ProtocolError."""
         cdef int lead = self.source.data[0] if self.source.size else 0xC1
-        if lead == 0xDC or lead == 0xDD:
+        cdef bint is_short_list = lead & 0xF0 == 0x90
+        if lead == 0xDC or lead == 0xDD or (is_short_list and raw_depth == KEEPS_ENCODED):
             self.source.at = 1
-            self.left = take_length(&self.source, 2 * (lead - 0xDB), 0)
+            if is_short_list:
+                self.left = lead & 0x0F
+            else:
+                self.left = take_length(&self.source, 2 * (lead - 0xDB), 0)
             open_container(&self.source, self.left, 0, 0)
             self.whole = []
         elif lead == 0xDE or lead == 0xDF:
@@ -55,7 +64,7 @@ cdef class StepDecoder:
                 take_entry(&self.source, <dict> self.whole, 0)
             else:
                 self.source.owed -= 1
-                PyList_Append(self.whole, take(&self.source, 1))
+                PyList_Append(self.whole, take_element(&self.source))
             self.left -= 1
         if self.left == 0 and self.source.at != self.source.size:
             raise ProtocolError(f"{self.source.size - self.source.at} bytes behind the value")
@@ -66,3 +75,12 @@ cdef class StepDecoder:
         """The value, once `step` has said that there is no more."""
         check(self.left == 0, "a value is used when it is whole", self.left)
         return self.whole
+
+
+cdef object take_element(In* source):
+    if source.raw_depth != KEEPS_ENCODED:
+        return take(source, 1)
+    cdef Py_ssize_t end = end_of_value(source.data, source.at, source.size)
+    if end < 0:
+        ends_early(source.at)
+    return take_bytes(source, end - source.at, source.at)

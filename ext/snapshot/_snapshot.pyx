@@ -33,6 +33,7 @@ from libc.string cimport memcpy, memmove
 
 from pyraft_fast._native._deadlines cimport DeadlineTable
 from pyraft_fast._native._ranks cimport count_ranks, visit_ranks
+from pyraft_fast._native._streams cimport EntryBlock
 
 from pyraft_fast._native._entry import Packed, unpackb
 from pyraft_fast.errors import CommandError, SnapshotError, check

@@ -20,7 +20,7 @@ cdef struct Layouts:
     PyTypeObject* uuid_kind
     Field uuid_int
     Field middle, middle_front, middle_blocks
-    Field set_items, ranks, timetables, blocks
+    Field set_items, ranks, field_deadlines, entry_blocks, pending_blocks
     Field entries, groups, last_id, deleted_id, added, free_entries, free_bytes, trail
     Field group_last_id, group_read, consumers, deliveries, pending
     Field consumer_name, seen_ms, active_ms
@@ -54,14 +54,14 @@ def learn_layouts(
     found.ranks_kind = Py_TYPE(sorted_set.entries)
     found.ranks = locate(sorted_set, "entries")
     found.expiring_kind = Py_TYPE(expiring_hash)
-    found.timetables = locate(expiring_hash, "timetables")
+    found.field_deadlines = locate(expiring_hash, "field_deadlines")
     found.tree_kind = Py_TYPE(tree)
     found.uuid_kind = <PyTypeObject*> UUID
     found.uuid_int = locate(UUID(int=1), "int")
 
     found.stream_kind = Py_TYPE(stream)
     found.entries = locate(stream, "entries")
-    found.blocks = locate(stream.entries, "blocks")
+    found.entry_blocks = locate(stream.entries, "blocks")
     found.groups = locate(stream, "groups")
     found.last_id = locate_int(stream, "last_id")
     found.deleted_id = locate_int(stream, "deleted_id")
@@ -75,6 +75,7 @@ def learn_layouts(
     found.consumers = locate(group, "consumers")
     found.deliveries = locate(group, "deliveries")
     found.pending = locate(group, "pending")
+    found.pending_blocks = locate(group.pending, "blocks")
     found.consumer_name = locate(consumer, "name")
     found.seen_ms = locate_int(consumer, "seen_ms")
     found.active_ms = locate_int(consumer, "active_ms")

@@ -2,7 +2,7 @@
 
 
 cdef int write_stream(Writer* writer, PyObject* stream) except -1:
-    cdef PyObject* blocks = attribute(attribute(stream, layouts.entries), layouts.blocks)
+    cdef PyObject* blocks = attribute(attribute(stream, layouts.entries), layouts.entry_blocks)
     cdef PyObject* groups = attribute(stream, layouts.groups)
     cdef PyObject* name
     cdef PyObject* group
@@ -44,18 +44,8 @@ cdef int write_id(Writer* writer, PyObject* entry_id) except -1:
 
 cdef int write_entries(PyObject* block, void* context) except -1:
     cdef Writer* writer = <Writer*> context
-    cdef PyObject* entry
-    cdef Py_ssize_t at, word, count = 0
-    for at in range(size_of(block)):
-        count += size_of(item_at(block, at)) + 2  # the id takes two, and the word count one
-    write_array_head(writer, count)
-    for at in range(size_of(block)):
-        entry = item_at(block, at)
-        write_id(writer, item_at(entry, 0))
-        put_signed(&writer.value, size_of(entry) - 1)
-        for word in range(1, size_of(entry)):
-            write_leaf(writer, item_at(entry, word))
-    return 0
+    write_array_head(writer, (<EntryBlock> block).values)
+    return write_raw(writer, (<EntryBlock> block).data, (<EntryBlock> block).size)
 
 
 cdef int write_group(Writer* writer, PyObject* name, PyObject* group) except -1:
@@ -97,7 +87,7 @@ cdef bint has_active_consumer(PyObject* consumers) except -1:
 
 
 cdef int write_pending(Writer* writer, PyObject* group, dict numbers) except -1:
-    cdef PyObject* blocks = attribute(attribute(group, layouts.pending), layouts.blocks)
+    cdef PyObject* blocks = attribute(attribute(group, layouts.pending), layouts.pending_blocks)
     cdef PyObject* deliveries = attribute(group, layouts.deliveries)
     cdef PyObject* block
     cdef PyObject* delivery

@@ -166,19 +166,14 @@ cdef int write_rank(void* context, PyObject* byte_text, double score) except -1:
 
 
 cdef int write_expiring_hash(Writer* writer, PyObject* fields) except -1:
-    cdef PyObject* timetables = attribute(fields, layouts.timetables)
+    cdef PyObject* deadlines = attribute(fields, layouts.field_deadlines)
     cdef PyObject* field
     cdef PyObject* value
-    cdef PyObject* deadline
     cdef Py_ssize_t place = 0
     write_array_head(writer, 3 * dict_size(fields))
     while dict_next(fields, &place, &field, &value):
         write_leaf(writer, field)
         write_plain(value, writer)
-        deadline = find(item_at(timetables, 1), field)
-        if deadline != NULL:  # on the wall clock
-            pack(&writer.value, negated(deadline), 0)
-            continue
-        deadline = find(item_at(timetables, 0), field)
-        write_leaf(writer, Py_None if deadline == NULL else deadline)
+        deadline = (<DeadlineTable> deadlines).lookup(field)
+        write_leaf(writer, <PyObject*> deadline)
     return 0

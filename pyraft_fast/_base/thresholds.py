@@ -64,6 +64,7 @@ class Thresholds(ReplicatedThresholds):
     list_block_elements = 128  # in each of those blocks
     raw_search_elements_max = 64  # a longer container remembers that it has no raw texts
     patched_string_bytes_min = 4096  # a shorter string is copied for each change
+    growing_positions_min = 32_768  # a dict with so many keys and gaps is resized in steps
     freed_values_max = 1024  # a larger value is freed in steps
 
     # Commands.

@@ -20,6 +20,7 @@ cdef struct Arrays:
     Numbers buckets
     size_t mask
     Numbers heaps[2]
+    bint has_field_order  # which rule breaks ties; see `rank_of`
 
 
 cdef class DeadlineTable:

@@ -36,9 +36,6 @@ def draw_keys(
     data: dict[Any, Any], count: int, repeats: bool, random: Callable[[], float], /
 ) -> list[Any] | None: ...
 def count_present(data: dict[Any, Any], keys: list[Any], /) -> int: ...
-def without_due(
-    fields: dict[Any, Any], deadlines: dict[Any, int], now_ms: int, /
-) -> dict[Any, Any]: ...
 def places_of(
     items: Sequence[Any],
     wanted: object,

@@ -11,6 +11,7 @@ from itertools import chain
 from typing import Any, Final
 
 from pyraft_fast._native._rdb import encode_elements, encode_stream_node
+from pyraft_fast._native._streams import EntryBlock, StreamEntries
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.streams import SEQUENCE_MAX, count_entries, entries_of
 from pyraft_fast._rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
@@ -87,16 +88,16 @@ def _write_for_valkey(fields: Any) -> Iterator[bytes]:
         yield struct.pack("<q", fields.ends_ms.get(pair[0], -1))
 
 
-def write_stream(head: list[Any], blocks: list[list[Any]], shift_ms: int) -> Iterator[bytes]:
+def write_stream(head: list[Any], entries: StreamEntries, shift_ms: int) -> Iterator[bytes]:
     """Encode a stream as pieces to be joined.
 
-    `head` is the `[state, groups]` of its plain form. `blocks` holds the entries as they are in
-    memory, so that DUMP need not copy them.
+    `head` is the `[state, groups]` of its plain form. The entries are decoded one block at a time,
+    and must not change until the last piece has been taken.
     """
-    first_id = blocks[0][0][0] if blocks else 0
-    tail = _stream_tail(head, sum(map(len, blocks)), first_id, shift_ms)
+    blocks = entries.blocks
+    tail = _stream_tail(head, entries.size, entries.first_id(), shift_ms)
     start = [bytes((FORMS[STREAM],)), length(len(blocks))]
-    return chain(start, map(encode_stream_node, blocks), tail)
+    return chain(start, map(encode_stream_node, map(EntryBlock.entries, blocks)), tail)
 
 
 def _stream_tail(head: list[Any], size: int, first_id: int, shift_ms: int) -> list[bytes]:

@@ -9,7 +9,7 @@ from collections.abc import Generator, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._native._entry import StepDecoder, unpackb
+from pyraft_fast._native._entry import ENCODED_ELEMENTS, StepDecoder, unpackb
 
 NO_DEPTH: Final = -1
 
@@ -72,9 +72,10 @@ class PartJoiner:
                 continue
             if len(item) == 4 and not self.waits:
                 key, code, packed, deadline_ms = item
-                if len(packed) <= thresholds.decoded_bytes_max:
+                raw_depth = self._raw_depths.get(code, NO_DEPTH)
+                if len(packed) <= thresholds.decoded_bytes_max and raw_depth != ENCODED_ELEMENTS:
                     key = hashable(key) if type(key) is list else key
-                    value = unpackb(packed, self._raw_depths.get(code, NO_DEPTH), True)
+                    value = unpackb(packed, raw_depth, True)
                     yield Item(key, code, value, deadline_ms)
                     continue
                 whole = hashable(key), code, packed, deadline_ms

@@ -101,8 +101,8 @@ def _bytes_of(value: Any, samples: int) -> int:
     elif isinstance(value, SortedSet):  # whose iterator begins with a copy
         parts = [sys.getsizeof(member) for member in value.members(0, min(size, samples))]
     elif isinstance(value, Stream):
-        entries = value.behind(0, samples)
-        parts = [sys.getsizeof(entry) + sum(map(sys.getsizeof, entry)) for entry in entries]
+        blocks = value.entries.blocks[:samples]
+        return own + size * sum(map(sys.getsizeof, blocks)) // sum(map(len, blocks))
     else:
         parts = [_bytes_of(part, 1) for part in islice(value, samples)]
     per_slot = 100 if hasattr(value, "items") else 8

@@ -193,7 +193,7 @@ def do_dump(context: Context, words: Words) -> bytes | Future | None:
     if type(value) is Stream:
         if store.background_jobs.may_answer:
             return _dump_in_steps(store, value)
-        return seal(write_stream(freeze_head(value), value.entries.blocks, store.shift_ms))
+        return seal(write_stream(freeze_head(value), value.entries, store.shift_ms))
     if type(value) is SortedSet:
         return dump_value((SORTED_SET, value.flat(0, len(value))))
     try:
@@ -218,7 +218,7 @@ def _dump(store: Store, value: object) -> bytes:
 
 
 def _dump_in_steps(store: Store, stream: Stream) -> Future:
-    pieces = sealed_pieces(write_stream(freeze_head(stream), stream.share_blocks(), store.shift_ms))
+    pieces = sealed_pieces(write_stream(freeze_head(stream), stream.entries.copy(), store.shift_ms))
     payload, answer = BytesIO(), Future()
 
     def step() -> bool:

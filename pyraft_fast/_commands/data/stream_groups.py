@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.data import costs
-from pyraft_fast._commands.data.stream_ids import read_any, read_end, read_id, read_start, shown_id
+from pyraft_fast._commands.data.stream_ids import read_any, read_end, read_id, read_start
 from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands, sub
@@ -27,6 +27,7 @@ from pyraft_fast._commands.words import (
     option,
     syntax_error,
 )
+from pyraft_fast._native._streams import shown_id
 from pyraft_fast.errors import BusyGroup, CommandError, NoGroup
 from pyraft_fast.protocol.replies import NIL_ARRAY, Status
 
@@ -370,7 +371,7 @@ def do_xclaim(context: Context, words: Words) -> list[object]:
     note_attempt(value, group, words[3], store)
     found: list[Any] = []
     for entry_id in ids:
-        entry, known = value.entry(entry_id), group.deliveries.get(entry_id)
+        entry, known = value.entry(entry_id, keeps_raw=True), group.deliveries.get(entry_id)
         if entry is None:
             group.settle(entry_id)
         elif known is None and not claim.forces:
@@ -428,7 +429,7 @@ def do_xautoclaim(context: Context, words: Words) -> list[object]:
         if scanned == count * _SCAN_FACTOR or len(found) + len(gone) == count:
             next_id = entry_id
             break
-        entry, known = value.entry(entry_id), group.deliveries[entry_id]
+        entry, known = value.entry(entry_id, keeps_raw=True), group.deliveries[entry_id]
         if entry is None:
             group.settle(entry_id)
             gone.append(shown_id(entry_id))

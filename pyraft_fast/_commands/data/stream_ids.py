@@ -66,8 +66,3 @@ def read_any(word: Any, sequence: int = 0) -> int:
     if word == "-":
         return 0
     return ID_MAX if word == "+" else read_id(word, sequence)
-
-
-def shown_id(entry_id: int) -> str:
-    """An id as clients see it."""
-    return f"{entry_id >> SEQUENCE_BITS}-{entry_id & SEQUENCE_MAX}"

@@ -6,7 +6,6 @@ import sys
 from typing import Final, TypeVar
 
 from pyraft_fast._commands.data.stream_groups import no_group_of_key, wrong_subcommand
-from pyraft_fast._commands.data.stream_ids import shown_id
 from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state import rules
@@ -20,6 +19,7 @@ from pyraft_fast._commands.words import (
     option,
     subcommand_error,
 )
+from pyraft_fast._native._streams import shown_id
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
 
@@ -62,13 +62,13 @@ def _of_stream(store: Store, value: Stream, words: Words) -> Map:
         }
     )
     if len(words) > 3:
-        about["entries"] = list(map(shown, value.behind(-1, count)))
+        about["entries"] = list(map(shown, value.behind(-1, count, keeps_raw=True)))
         groups = _sorted(value.groups)
         about["groups"] = [_whole_group(store, value, *named, count) for named in groups]
         return about
     about["groups"] = len(value.groups)
-    about["first-entry"] = shown(blocks[0][0]) if blocks else None
-    about["last-entry"] = shown(blocks[-1][-1]) if blocks else None
+    about["first-entry"] = shown(value.entries.first()) if blocks else None
+    about["last-entry"] = shown(value.entries.last()) if blocks else None
     return about
 
 

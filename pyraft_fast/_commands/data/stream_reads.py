@@ -9,7 +9,7 @@ from typing import Any, Final
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.stream_groups import consumer_of, group_of, no_group, note_attempt
-from pyraft_fast._commands.data.stream_ids import read_id, shown_id
+from pyraft_fast._commands.data.stream_ids import read_id
 from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import element
@@ -20,6 +20,7 @@ from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.types import ByKey, Stream
 from pyraft_fast._commands.types.streams import ID_MAX, ConsumerGroup, Entry
 from pyraft_fast._commands.words import Words, integer, option, syntax_error
+from pyraft_fast._native._streams import shown_id
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
@@ -126,7 +127,7 @@ _KEYS: Final = Keys(behind=lambda words: _place("STREAMS", words))
 def _last_id(store: Store, value: Stream | None, word: Any) -> int:
     """The id after which XREAD reads. `$` means the current last id, and `+` the last entry."""
     if word == "+" and store.allows(rules.LAST_ENTRY):
-        return int(value.entries.blocks[-1][-1][0]) - 1 if value is not None and len(value) else 0
+        return int(value.entries.last()[0]) - 1 if value is not None and len(value) else 0
     if word == "$":
         return 0 if value is None else value.last_id
     if word == ">":
@@ -152,7 +153,7 @@ def do_xread(context: Context, words: Words) -> ByKey | NilArray | Wait:
         ids.append(_last_id(context.store, values[-1], word))
     found = ByKey()
     for key, value, last_id in zip(asked.keys, values, ids, strict=True):
-        entries = [] if value is None else value.behind(last_id, asked.most)
+        entries = [] if value is None else value.behind(last_id, asked.most, keeps_raw=True)
         if entries:
             found.append([key, list(map(shown, entries))])
     if found:
@@ -164,7 +165,7 @@ def do_xread(context: Context, words: Words) -> ByKey | NilArray | Wait:
         last_ids[key] = min(last_id, last_ids.get(key, last_id))
 
     def room(key: Hashable, value: object) -> int:
-        return 1 if type(value) is Stream and value.behind(last_ids[key], 1) else 0
+        return value.entries.count_after(last_ids[key], 1) if type(value) is Stream else 0
 
     pinned = [shown_id(ids[at]) if word == "$" else word for at, word in enumerate(asked.ids)]
     again = [*words[: -len(ids)], *pinned]
@@ -209,7 +210,7 @@ def _wait(asked: StreamRead) -> NilArray | Wait:
         group = group_of(value, name) if type(value) is Stream else None
         if group is None:
             return sys.maxsize  # wake everyone, to report that the group is gone
-        new = len(value.behind(group.last_id, _WOKEN_MAX))
+        new: int = value.entries.count_after(group.last_id, _WOKEN_MAX)
         return -(-new // asked.most)  # each client takes up to COUNT entries
 
     return Wait(asked.keys, asked.seconds or None, NIL_ARRAY, takes=True, room=room, share=name)
@@ -219,7 +220,7 @@ def _nothing_new(context: Context, words: Words) -> object:
     """Answer without the log if there are no new entries, and the consumer was seen recently."""
     asked, store = _asked(context.store, words, True), context.store
     for _, value, group, from_id in _groups(store, asked):
-        if from_id != _NEW or value.behind(group.last_id, 1):
+        if from_id != _NEW or value.entries.count_after(group.last_id, 1):
             return NotImplemented
         known = group.consumers.get(asked.consumer)
         is_recent = known is not None and store.now_ms - known.seen_ms < _SEEN_MS
@@ -245,7 +246,7 @@ def _estimate(context: Context, words: Words) -> int:
         group = value.groups.get(asked.group) if type(value) is Stream else None
         if group is None:
             continue
-        samples = value.behind(group.last_id, min(asked.most, _SAMPLES))
+        samples = value.behind(group.last_id, min(asked.most, _SAMPLES), keeps_raw=True)
         if samples:
             weight = sum(element(word) for entry in samples for word in entry[1:])
             total += weight * min(asked.most, len(value)) // len(samples)
@@ -275,7 +276,7 @@ def do_xreadgroup(context: Context, words: Words) -> ByKey | NilArray | Wait:
         if from_id != _NEW:
             found.append([key, _history(store, value, group, from_id, asked)])
             continue
-        entries = value.behind(group.last_id, asked.most)
+        entries = value.behind(group.last_id, asked.most, keeps_raw=True)
         if entries:
             _deliver(store, value, group, entries, asked)
             found.append([key, [shown(entry) for entry in entries]])
@@ -304,7 +305,7 @@ def _history(
     consumer = consumer_of(value, group, asked.consumer, store, is_active=False)
     found: list[Any] = []
     for entry_id in consumer.pending.between(from_id + 1, None, asked.most):
-        entry = value.entry(entry_id)
+        entry = value.entry(entry_id, keeps_raw=True)
         if entry is None:
             found.append([shown_id(entry_id), NIL_ARRAY])
             continue

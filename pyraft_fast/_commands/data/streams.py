@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 from typing import Any, Final
 
-from pyraft_fast._commands.data.stream_ids import read_end, read_id, read_start, shown_id
+from pyraft_fast._commands.data.stream_ids import read_end, read_id, read_start
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state import rules
@@ -24,6 +24,7 @@ from pyraft_fast._commands.types.streams import (
 )
 from pyraft_fast._commands.words import Words, arity_error, integer, option, syntax_error
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._native._streams import shown_id
 from pyraft_fast._rdb.streams import BLOCK_ENTRIES
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
@@ -169,7 +170,6 @@ def _next_id(value: Stream, wanted: int, is_open: bool, now_ms: int) -> int:
 )
 def do_xadd(context: Context, words: Words) -> str | None:
     options = _PLAIN if words[2] == "*" else _options(words, True)
-    context.store.data.adapt(words[1], words)
     fields = list(words[options.end + 1 :])
     if not fields or len(fields) % 2:
         raise arity_error("xadd")
@@ -259,7 +259,7 @@ def do_xsetid(context: Context, words: Words) -> bool:
         raise CommandError(
             "The ID specified in XSETID is smaller than current max_deleted_entry_id"
         )
-    if len(value) and last_id < value.entries.blocks[-1][-1][0]:
+    if len(value) and last_id < value.entries.last()[0]:
         raise CommandError("The ID specified in XSETID is smaller than the target stream top item")
     if -1 < added < len(value):
         raise CommandError(
@@ -291,7 +291,7 @@ def _range(
     if count == 0:
         return NIL_ARRAY
     find = value.entries.between_back if is_back else value.entries.between
-    return list(map(shown, find((start,), (end + 1,), sys.maxsize if count < 0 else count)))
+    return list(map(shown, find(start, end + 1, sys.maxsize if count < 0 else count, True)))
 
 
 @COMMANDS.read("XRANGE key start end [COUNT count]", "5.0.0", "Returns entries between two ids.")

@@ -58,7 +58,7 @@ def _parts_of(value: Any) -> Any:
     if kind is PackedSortedSet:
         return value.members(0, len(value))
     if kind is Stream:
-        return value.entries.between((0,))
+        return value.behind(-1, keeps_raw=True)
     if isinstance(value, dict):
         return [*value, *value.values()]
     return value if isinstance(value, _SEQUENCES) else ()

@@ -35,7 +35,7 @@ from pyraft_fast._commands.types import (
     TreeNode,
 )
 from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup, Delivery
-from pyraft_fast._native._entry import Packed, unpacked
+from pyraft_fast._native._entry import ENCODED_ELEMENTS, Packed, unpacked
 from pyraft_fast._native._keyspace import enum_value
 from pyraft_fast._native._raw_text import RawText, decode_raw, make_raw
 from pyraft_fast._native._scalars import decode_scalar, encode_scalar, is_tagged_scalar
@@ -57,8 +57,9 @@ DATABASE: Final = 11  # the database that the following items belong to
 LIBRARY: Final = 12  # a function library's code and contents; see `libraries`
 EXPIRING_HASH: Final = 13  # each field with its value and its deadline
 KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})
-# The depth in a plain value at which a database may have raw texts.
-RAW_DEPTHS: Final = {PLAIN: 0, LIST: 1, HASH: 1, EXPIRING_HASH: 1, STREAM: 2}
+# The depth in a plain value at which a database may have raw texts. A stream is stored in the
+# encoding of snapshots, so it is not decoded at all.
+RAW_DEPTHS: Final = {PLAIN: 0, LIST: 1, HASH: 1, EXPIRING_HASH: 1, STREAM: ENCODED_ELEMENTS}
 
 _LEAVES: Final = frozenset({type(None), bool, int, float, str, RawText, bytes})
 _KEYS: Final = frozenset({int, str, bytes})  # the dict keys that the codec accepts
@@ -111,7 +112,8 @@ def freeze(value: Any) -> tuple[int, Any]:
 
 def with_raw_texts(code: int, plain: Any) -> Any:
     """Make the long values in a plain value raw, before a database gets it."""
-    return make_raw(plain, RAW_DEPTHS[code]) if code in RAW_DEPTHS else plain
+    depth = RAW_DEPTHS.get(code, -1)
+    return make_raw(plain, depth) if depth >= 0 else plain
 
 
 def _freeze(value: Any) -> tuple[int, Any]:

@@ -230,7 +230,7 @@ class Databases(Generic[StoreT]):
         return sum(len(store.data) for store in self.all())
 
     def growth_bytes(self) -> int:
-        """The memory of the tables of keys that are being built."""
+        """The memory of the hash tables that are being built."""
         return sum(store.data.growth_bytes for store in [self._main, *self._others.values()])
 
     def second_passed(self) -> None:
@@ -239,6 +239,8 @@ class Databases(Generic[StoreT]):
             store.scans.second_passed()
             if store.data.cool_some(1):
                 store.background_jobs.add(store.cool)
+            if store.data.grow_some():
+                store.background_jobs.add(store.data.grow_some)
 
     # Snapshots
 

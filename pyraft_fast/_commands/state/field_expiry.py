@@ -14,10 +14,10 @@ from typing import Any, Final, Protocol
 from pyraft_fast._commands.notifications.changes import KeyObservers
 from pyraft_fast._commands.state.interfaces import Database
 from pyraft_fast._commands.state.watches import Watches
-from pyraft_fast._commands.types.hashes import ExpiringHash, Timetable
-from pyraft_fast._native._elements import without_due
+from pyraft_fast._commands.types.hashes import ExpiringHash
+from pyraft_fast._native._deadlines import FieldDeadlines
 
-_SWEEP_SPARE: Final = 64
+_SWEPT_PER_KEY: Final = 2
 
 
 class ObservedDatabase(Database, Protocol):
@@ -33,32 +33,44 @@ class ObservedDatabase(Database, Protocol):
 class FieldExpiry:
     """The index of one store, which owns it."""
 
-    __slots__ = ("_store", "_swept", "_timetables")
+    __slots__ = ("_indexes", "_store", "_swept")
 
     def __init__(self, store: ObservedDatabase) -> None:
         self._store = store
         self.clear()
 
     def clear(self) -> None:
-        self._timetables = Timetable(), Timetable()  # as in `ExpiringHash`
-        self._swept = 0  # the size of the index after the last sweep
+        # A hash may have deadlines on both clocks, so there is one index for the log's clock and
+        # one for the wall clock. The latter holds negative deadlines, as everywhere.
+        self._indexes = FieldDeadlines(), FieldDeadlines()
+        self._swept = [0, 0]  # the number of the entry that was checked last, in each index
 
     def exchange(self, other: FieldExpiry) -> None:
-        self._timetables, other._timetables = other._timetables, self._timetables
+        self._indexes, other._indexes = other._indexes, self._indexes
 
     def schedule(self, key: Hashable, value: ExpiringHash) -> None:
         """Call this when a hash comes to a key, or has got a deadline."""
         self._store.has_expiring_fields = True
-        for index, timetable in zip(self._timetables, value.timetables, strict=True):
-            if (first := timetable.first()) is not None:
-                index.put(key, first[0])
-        if sum(map(len, self._timetables)) > 2 * self._swept + _SWEEP_SPARE:
-            for index in self._timetables:
-                for gone in [
-                    key for key in index if self._store.data.kind(key) is not ExpiringHash
-                ]:
-                    index.remove(gone)
-            self._swept = sum(map(len, self._timetables))
+        for clock, index in enumerate(self._indexes):
+            first = value.field_deadlines.first(clock)
+            if first is None:
+                continue
+            if index.peek(key) is None:
+                self._sweep(clock)
+            index.set(key, -first[0] if clock else first[0])
+
+    def _sweep(self, clock: int) -> None:
+        """Check a few keys of an index, and forget those whose hashes are gone.
+
+        Deleting a hash does not tell the index. We check more keys than we add, so that stale ones
+        cannot pile up.
+        """
+        index = self._indexes[clock]
+        for _ in range(min(_SWEPT_PER_KEY, len(index))):
+            self._swept[clock] = (self._swept[clock] - 1) % len(index)
+            key = index.key_at(self._swept[clock])
+            if self._store.data.kind(key) is not ExpiringHash:
+                index.discard(key)
 
     def _hash_at(self, key: Hashable) -> ExpiringHash | None:
         data = self._store.data
@@ -66,23 +78,24 @@ class FieldExpiry:
 
     def _first(self, clock: int) -> tuple[int, Hashable] | None:
         """The earliest deadline on one clock, and the key of its hash."""
-        index = self._timetables[clock]
-        while (listed := index.first()) is not None:
+        index = self._indexes[clock]
+        while (listed := index.first(clock)) is not None:
             value = self._hash_at(listed[1])
-            actual = None if value is None else value.timetables[clock].first()
+            actual = None if value is None else value.field_deadlines.first(clock)
             if actual is None:
-                index.remove(listed[1])
+                index.discard(listed[1])
             elif actual[0] == listed[0]:
                 return listed
             else:
-                index.put(listed[1], actual[0])
+                index.set(listed[1], -actual[0] if clock else actual[0])
         return None
 
     def _clocks(self) -> tuple[int, int]:
         return self._store.now_ms, self._store.wall_ms
 
     def may_have_due(self, now_ms: int, wall_ms: int) -> bool:
-        return self._timetables[0].has_due(now_ms) or self._timetables[1].has_due(wall_ms)
+        times, dates = self._indexes
+        return times.has_due(now_ms, wall_ms) or dates.has_due(now_ms, wall_ms)
 
     def deadlines_ms(self) -> list[int]:
         """The earliest deadline of each clock, converted to the log's."""
@@ -97,25 +110,27 @@ class FieldExpiry:
 
     def count_due(self, value: ExpiringHash) -> int:
         """How many fields have expired that the log has not removed yet."""
-        return sum(map(Timetable.count_due, value.timetables, self._clocks()))
+        return value.field_deadlines.count_due(*self._clocks())
 
     def is_over(self, value: ExpiringHash) -> bool:
         """Whether all fields have expired, and with them the key."""
-        if not value or sum(map(len, value.timetables)) < len(value):
+        if not value or len(value.field_deadlines) < len(value):
             return False
-        return all(map(Timetable.are_all_due, value.timetables, self._clocks()))
+        return value.field_deadlines.are_all_due(*self._clocks())
 
     def is_key_over(self, key: Hashable) -> bool:
         """Like `is_over`. A hash that is packed stays so, and is read only if it has due fields."""
-        (times, dates), (now_ms, wall_ms) = self._timetables, self._clocks()
-        may_be = times.get(key, sys.maxsize) <= now_ms or dates.get(key, sys.maxsize) <= wall_ms
-        return may_be and self.is_over(self._store.data.get_unpacked(key))
+        for index in self._indexes:
+            earliest = index.peek(key)
+            if earliest is not None and self._store.is_due(earliest):
+                return self.is_over(self._store.data.get_unpacked(key))
+        return False
 
     def keys_over(self) -> list[Hashable]:
         """The keys whose fields have all expired, but that the log has not removed yet."""
         keys: set[Any] = set()
-        for index, now_ms in zip(self._timetables, self._clocks(), strict=True):
-            keys.update(index.due(now_ms, sys.maxsize) or ())
+        for index in self._indexes:
+            keys.update(index.due_keys(*self._clocks(), sys.maxsize) or ())
         kind = self._store.data.kind
         return [key for key in keys if kind(key) is ExpiringHash and self.is_key_over(key)]
 
@@ -123,11 +138,9 @@ class FieldExpiry:
         """A dict without the expired fields, which has at least the others among `fields`."""
         if fields is not None:
             return {f: value[f] for f in fields if f in value and not self.is_due(value, f)}
-        found: dict[Any, Any] = value
-        for timetable, now_ms in zip(value.timetables, self._clocks(), strict=True):
-            if timetable.has_due(now_ms):
-                found = without_due(found, timetable, now_ms)
-        return found
+        if not value.field_deadlines.has_due(*self._clocks()):
+            return value
+        return value.field_deadlines.without_due(value, *self._clocks())
 
     # Writes
 
@@ -159,8 +172,8 @@ class FieldExpiry:
     def _remove_from(self, key: Hashable, clock: int, now_ms: int, count_max: int) -> int:
         value: ExpiringHash = self._store.data.live(key)
         due: list[Any] = []
-        timetable = value.timetables[clock]
-        while len(due) < count_max and (first := timetable.first()) and first[0] <= now_ms:
+        deadlines = value.field_deadlines
+        while len(due) < count_max and (first := deadlines.first(clock)) and first[0] <= now_ms:
             value.pop(first[1], None)
             due.append(first[1])
         if value:

@@ -19,6 +19,8 @@ from pyraft_fast._commands.types.streams import (
     ConsumerGroup,
     Stream,
 )
+from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._streams import EntryBlock
 
 STEP_PENDING: Final = 512  # pending entries to load between pauses
 
@@ -46,9 +48,9 @@ def freeze_head(value: Stream) -> list[Any]:
     return [state, groups]
 
 
-def _freeze_block(block: list[Any]) -> list[Any]:
+def _freeze_block(block: EntryBlock) -> list[Any]:
     flat: list[Any] = []
-    for entry_id, *words in block:
+    for entry_id, *words in block.entries():
         flat += (entry_id >> SEQUENCE_BITS, entry_id & SEQUENCE_MAX, len(words), *words)
     return flat
 
@@ -79,22 +81,16 @@ def shift_times(plain: list[Any], ms: int) -> None:
 def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
     """Build a stream from its plain form, yielding now and then so that other work can run.
 
+    Each element of that form may still be encoded, which spares a snapshot's blocks the round trip.
     Raises TypeError, ValueError or IndexError if the form is malformed.
     """
     value = Stream()
-    state, groups, *blocks = plain
+    state, groups = (unpackb(part) if type(part) is bytes else part for part in plain[:2])
     ms, sequence, deleted_ms, deleted_sequence = state[:4]
     value.last_id, value.deleted_id = _whole(ms, sequence), _whole(deleted_ms, deleted_sequence)
     value.added, value.free_entries, value.free_bytes, value.trail = state[4:]
-    for flat in blocks:
-        block: list[Any] = []
-        at = 0
-        while at < len(flat):
-            end = at + 3 + flat[at + 2]
-            block.append((_whole(flat[at], flat[at + 1]), *flat[at + 3 : end]))
-            at = end
-        value.entries.blocks.append(block)
-        value.entries.size += len(block)
+    for block in plain[2:]:
+        value.entries.append_block(EntryBlock(block if type(block) is bytes else packb(block)))
         yield
     for name, ms, sequence, read, consumers, pending, *rest in groups:
         group = value.groups[name] = ConsumerGroup(_whole(ms, sequence), read)

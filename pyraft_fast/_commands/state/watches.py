@@ -68,7 +68,7 @@ def held_by(value: Any) -> Any:
         return value.items
     if kind is ExpiringHash and len(value) <= thresholds.watched_elements_max:
         fields = held_by(dict(value))
-        return None if fields is None else [fields, *map(dict, value.timetables)]
+        return None if fields is None else [fields, dict(value.field_deadlines.items())]
     if kind not in _COMPARED or len(value) > thresholds.watched_elements_max:
         return None
     if kind is SortedSet:

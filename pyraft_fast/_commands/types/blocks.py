@@ -1,8 +1,4 @@
-"""A sorted sequence stored in blocks, so a change in the middle moves only a few items.
-
-Items are ints, or tuples ordered by their first element. Search keys have the same form: `(id,)`
-sorts before every longer tuple that starts with `id`.
-"""
+"""Sorted ids, stored in blocks so that a change in the middle moves only a few of them."""
 
 from __future__ import annotations
 
@@ -51,20 +47,6 @@ class Blocks:
             found += blocks[at][place : min(end, place + count - len(found))]
         return found
 
-    def between_back(self, start: Any, stop: Any, count: int = sys.maxsize) -> list[Any]:
-        """The last `count` items with `start` <= item < `stop`, in descending order."""
-        blocks = self.blocks
-        first, place = self.find(start)
-        at, end = self.find(stop)
-        found: list[Any] = []
-        while at >= first and count > len(found):
-            least = place if at == first else 0
-            if end > least:
-                found += blocks[at][max(least, end - count + len(found)) : end][::-1]
-            at -= 1
-            end = len(blocks[at]) if at >= 0 else 0
-        return found
-
     def add(self, item: Any) -> None:
         """Insert an item, which must not be present already."""
         blocks = self.blocks
@@ -88,14 +70,9 @@ class Blocks:
         at, place = self.find(item)
         if at == len(self.blocks) or self.blocks[at][place] != item:
             return False
-        self.take(at, place)
-        return True
-
-    def take(self, at: int, place: int) -> Any:
-        """Remove and return the item at a position returned by `find`."""
         block = self.blocks[at]
-        item = block.pop(place)
+        del block[place]
         if not block:
             del self.blocks[at]
         self.size -= 1
-        return item
+        return True

@@ -4,22 +4,24 @@ An id is a single int, milliseconds * 2 ** 64 + sequence number. An entry is a t
 followed by alternating fields and values.
 
 Entries are stored in blocks of the same size as in Redis, because trimming with `~` removes whole
-blocks. Block boundaries are therefore part of the state, and the same on every node.
+blocks. Block boundaries are therefore part of the state, and the same on every node. This module
+decides where a block ends, and `_native._streams` stores the blocks.
 """
 
 from __future__ import annotations
 
 import sys
-from bisect import bisect_left
 from typing import Any, Final
 
 from pyraft_fast._commands.types.blocks import Blocks
 from pyraft_fast._native._keyspace import digest, mix
+from pyraft_fast._native._streams import StreamEntries
 from pyraft_fast._rdb.streams import BLOCK_BYTES, BLOCK_ENTRIES, ENTRY_BYTES, WORD_BYTES
 
 SEQUENCE_BITS: Final = 64
 SEQUENCE_MAX: Final = 2**64 - 1
 ID_MAX: Final = 2**128 - 1
+ID_END: Final = 2**128
 UNKNOWN: Final = -1  # in place of the number of entries that a group has read
 SHOWN_MAX: Final = 8  # digests include only the start of an entry, up to this index
 
@@ -109,7 +111,6 @@ class Stream:
     """Entries by id, and groups by name."""
 
     __slots__ = (
-        "_is_shared",
         "added",
         "deleted_id",
         "entries",
@@ -121,14 +122,13 @@ class Stream:
     )  # fmt: skip
 
     def __init__(self) -> None:
-        self.entries = Blocks()
+        self.entries = StreamEntries()
         self.free_entries = self.free_bytes = 0  # the space left in the last block
         self.last_id = 0  # the last id assigned, even if its entry is gone
         self.added = 0  # the number of entries ever added
         self.deleted_id = 0  # the highest id deleted; trimming does not count
         self.groups: dict[str, ConsumerGroup] = {}
         self.trail = 0  # a running hash of changes that the length and ends do not reveal
-        self._is_shared = False  # `share_blocks` has been called; local to this node
 
     def __len__(self) -> int:
         return self.entries.size
@@ -136,14 +136,13 @@ class Stream:
     @property
     def first_id(self) -> int:
         """The id of the first entry, or 0 if the stream is empty."""
-        blocks = self.entries.blocks
-        return int(blocks[0][0][0]) if blocks else 0
+        return self.entries.first_id()
 
     @property
     def items(self) -> list[Any]:
         """A short summary for digests, which differs after every change."""
-        blocks = self.entries.blocks
-        ends = [*blocks[0][0][1:SHOWN_MAX], *blocks[-1][-1][1:SHOWN_MAX]] if blocks else []
+        entries = self.entries
+        ends = [*entries.first()[1:SHOWN_MAX], *entries.last()[1:SHOWN_MAX]] if entries.size else []
         ids = [self.first_id, self.last_id, self.deleted_id]
         halves = [half for entry_id in ids for half in divmod(entry_id, 2**SEQUENCE_BITS)]
         return [self.entries.size, self.added, self.trail, *halves, *ends]
@@ -154,84 +153,47 @@ class Stream:
 
     def add(self, entry_id: int, words: list[Any]) -> None:
         """Append an entry, whose id must be higher than `last_id`."""
-        entries = self.entries
         nbytes = ENTRY_BYTES + WORD_BYTES * len(words)
         for word in words:
             nbytes += len(word)
-        if self.free_entries > 0 and self.free_bytes > nbytes:
-            block = entries.blocks[-1]
-            before = block[-1]
-            if len(before) == len(words) + 1:  # field names usually repeat, so share the strings
-                for at in range(0, len(words), 2):
-                    if before[at + 1] == words[at]:
-                        words[at] = before[at + 1]
-            block.append((entry_id, *words))
-        else:
-            entries.blocks.append([(entry_id, *words)])
+        starts_block = self.free_entries <= 0 or self.free_bytes <= nbytes
+        self.entries.append(entry_id, words, starts_block)
+
+        if starts_block:
             self.free_entries, self.free_bytes = BLOCK_ENTRIES, BLOCK_BYTES
         self.free_entries -= 1
         self.free_bytes -= nbytes
-        entries.size += 1
         self.last_id = entry_id
         self.added += 1
 
     def delete(self, entry_id: int) -> bool:
         """Remove an entry, and return whether it existed."""
-        at, place = self.entries.find((entry_id,))
-        blocks = self.entries.blocks
-        if at == len(blocks) or blocks[at][place][0] != entry_id:
+        block_number = self.entries.remove(entry_id)
+        if block_number < 0:
             return False
-        self._own(at)
-        self.entries.take(at, place)
-        if at == len(blocks):  # the last block is gone, and the one before was full
+        if block_number == len(self.entries.blocks):  # the last block is gone; the others are full
             self.free_entries = 0
         self.deleted_id = max(self.deleted_id, entry_id)
         self.record_change("delete", entry_id)
         return True
 
     def trim(self, length: int | None, least_id: int, whole: bool, limit: int) -> int:
-        """Remove the oldest entries, down to `length` or, if that is None, up to `least_id`.
-
-        With `whole`, only whole blocks are removed. A nonzero `limit` caps the number of entries
-        removed. Returns that number.
-        """
-        entries, blocks = self.entries, self.entries.blocks
-        removed = gone = 0  # counts of entries and of blocks
-        for block in blocks:
-            if length is not None:
-                over = entries.size - removed - length
-            elif block[-1][0] < least_id:
-                over = len(block)
-            else:
-                over = bisect_left(block, (least_id,))
-            if over <= 0 or (limit and removed + len(block) > limit):
-                break
-            if over < len(block):
-                if not whole:
-                    del self._own(gone)[:over]
-                    removed += over
-                break
-            removed += len(block)
-            gone += 1
-        if gone:
-            del blocks[:gone]
-        if not blocks:
+        """Remove the oldest entries as `StreamEntries.trim` does, and return their number."""
+        removed = self.entries.trim(length, least_id, whole, limit)
+        if not self.entries.size:
             self.free_entries = 0
-        entries.size -= removed
         return removed
 
-    def entry(self, entry_id: int) -> Entry | None:
-        """The entry with this id, or None."""
-        at, place = self.entries.find((entry_id,))
-        blocks = self.entries.blocks
-        if at == len(blocks) or blocks[at][place][0] != entry_id:
-            return None
-        found: Entry = blocks[at][place]
-        return found
+    def entry(self, entry_id: int, keeps_raw: bool = False) -> Entry | None:
+        """The entry with this id, or None. Only built-in commands may ask for raw texts."""
+        found = self.entries.between(entry_id, entry_id + 1, 1, keeps_raw)
+        return found[0] if found else None
 
-    def behind(self, entry_id: int, count: int = sys.maxsize) -> list[Entry]:
+    def behind(
+        self, entry_id: int, count: int = sys.maxsize, keeps_raw: bool = False
+    ) -> list[Entry]:
         """The first `count` entries with a higher id."""
-        return self.entries.between((entry_id + 1,), None, count)
+        return self.entries.between(entry_id + 1, ID_END, count, keeps_raw)
 
     # The progress of groups
 
@@ -277,30 +239,10 @@ class Stream:
             group.read, group.last_id = self.count_up_to(entry[0]), entry[0]
         group.last_id = entries[-1][0]
 
-    # Copies
-
-    def share_blocks(self) -> list[list[Entry]]:
-        """The blocks as they are now, for a reader that takes its time.
-
-        Copying a million entries would hold up the node. Only the last block can grow, so only it
-        is copied here. From now on, the others are copied before an entry is removed from them.
-        """
-        self._is_shared = True
-        blocks = self.entries.blocks
-        return [*blocks[:-1], blocks[-1][:]] if blocks else []
-
-    def _own(self, at: int) -> list[Entry]:
-        """Return block `at`, which may then be changed."""
-        blocks = self.entries.blocks
-        if self._is_shared:
-            blocks[at] = blocks[at][:]
-        return blocks[at]
-
     def copy(self) -> Stream:
         """A copy, with its groups."""
         twin = Stream()
-        twin.entries.blocks = [block[:] for block in self.entries.blocks]
-        twin.entries.size = self.entries.size
+        twin.entries = self.entries.copy()
         twin.free_entries, twin.free_bytes = self.free_entries, self.free_bytes
         twin.last_id, twin.added, twin.deleted_id = self.last_id, self.added, self.deleted_id
         twin.groups = {name: group.copy() for name, group in self.groups.items()}
@@ -308,4 +250,4 @@ class Stream:
         return twin
 
     def __repr__(self) -> str:
-        return f"Stream({self.entries.blocks!r:.1000}, groups={list(self.groups)!r})"
+        return f"Stream({self.behind(-1, BLOCK_ENTRIES)!r:.1000}, groups={list(self.groups)!r})"

@@ -95,7 +95,7 @@ def _is_long(value: Any) -> bool:
     if type(value) not in COLLECTIONS or not len(value):
         return False
     if type(value) is Stream:
-        first = value.entries.blocks[0][0][1:]
+        first = value.entries.first()[1:]
     elif isinstance(value, dict):
         first = next(iter(value.items()))
     else:

@@ -216,7 +216,7 @@ def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
         return iter([packb([*head, *freeze(value)])])
     if kind is Stream:
         first = packb([*head, STREAM, freeze_head(value)])
-        return _packed(head, iter(value.share_blocks()), _stream_of, first)
+        return _packed(head, iter(value.entries.copy().blocks), _stream_of, first)
     if kind is SortedSet:
         ranks = value.entries.copy()
         starts = range(0, len(ranks), thresholds.move_piece_elements)
@@ -229,9 +229,9 @@ def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
     if kind is dict:
         return _packed(head, iter(value.copy().items()), dict)
     if kind is ExpiringHash:
-        times, dates = (timetable.copy() for timetable in value.timetables)
+        deadlines = value.field_deadlines.copy()
         items = value.copy().items()
-        fields = ((f, text, -dates[f] if f in dates else times.get(f)) for f, text in items)
+        fields = ((f, text, deadlines.peek(f)) for f, text in items)
         return _packed(head, fields, _hash_of)
     if kind is RedisSet:
         return _packed(head, iter(value.items.copy()), RedisSet)
@@ -244,7 +244,8 @@ def _hash_of(fields: list[Any]) -> ExpiringHash:
 
 def _stream_of(blocks: list[Any]) -> Stream:
     piece = Stream()
-    piece.entries.blocks = blocks
+    for block in blocks:
+        piece.entries.append_block(block)
     return piece
 
 
@@ -317,8 +318,8 @@ def _add(key: Hashable, ahead_ms: int, code: int, plain: object, store: Store) -
         value.add_flat(piece.flat())
         store.load_thawed(key, value, None)
     elif type(value) is Stream:
-        value.entries.blocks += piece.entries.blocks
-        value.entries.size += piece.entries.size
+        for block in piece.entries.blocks:
+            value.entries.append_block(block)
     elif type(value) is SortedSet:
         for member, score in piece.items():
             value.add(member, score)

@@ -13,9 +13,9 @@ from typing import Any, Final
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.records import RECORD, Record, collection_kind, dump_record
-from pyraft_fast._commands.data.stream_ids import shown_id
 from pyraft_fast._commands.state.unstorable import parts
 from pyraft_fast._commands.types import RedisList
+from pyraft_fast._native._streams import shown_id
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value
 from pyraft_fast._rdb.streams import count_entries, entries_of

@@ -33,6 +33,4 @@ def test_blocks_do_what_a_sorted_list_does(seed: int) -> None:
         inside = sorted(one for one in twin if start <= one < stop)
         assert ours.between(start, stop) == inside
         assert ours.between(start, stop, count) == inside[:count]
-        assert ours.between_back(start, stop) == inside[::-1]
-        assert ours.between_back(start, stop, count) == inside[::-1][:count]
         assert ours.between(start, None, count) == sorted(i for i in twin if i >= start)[:count]

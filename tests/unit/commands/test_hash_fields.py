@@ -5,7 +5,6 @@ from __future__ import annotations
 import copy
 import random
 import sys
-from collections import Counter
 from typing import Any
 
 import pytest
@@ -14,7 +13,6 @@ from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.types.hashes import Timetable
 from pyraft_fast._commands.words import text
 from pyraft_fast._native._entry import Packed, packb, unpackb
 from pyraft_fast._native._keyspace import digest
@@ -160,7 +158,7 @@ def test_index_forgets_hashes_that_are_gone(node: FakeNode) -> None:
     for number in range(1000):
         run(node, f"hsetex k{number} ex 1000 fields 1 f v")
         run(node, f"del k{number}")
-    assert sum(map(len, node.store.fields._timetables)) < 100
+    assert sum(map(len, node.store.fields._indexes)) < 100
 
 
 def test_digests_cover_deadlines(node: FakeNode) -> None:
@@ -231,7 +229,10 @@ def test_handler_that_is_rolled_back_leaves_the_old_deadlines(node: FakeNode) ->
 
     with pytest.raises(TypeError, match="cannot be stored"):
         handle(node, spoil)
-    assert node.data["h"].timetables == ({"brief": START_MS + 1000}, {"dated": DATE_MS})
+    assert dict(node.data["h"].field_deadlines.items()) == {
+        "brief": START_MS + 1000,
+        "dated": -DATE_MS,
+    }
 
 
 @pytest.mark.parametrize(
@@ -311,7 +312,6 @@ def test_many_due_fields_cost_the_interpreter_nothing(line: str) -> None:
     run(node, "hsetex h px 9000 fields 1 survivor v")
     run(node, "hsetex h px 5 fields 5000 " + " ".join(f"{n} v" for n in range(5000)))
     node.clock_ms += 10
-    Counter({}.values())  # the first one asks every mapping class that other tests have imported
 
     def trace(*_: Any) -> Any:
         steps.append(1)
@@ -324,34 +324,3 @@ def test_many_due_fields_cost_the_interpreter_nothing(line: str) -> None:
     finally:
         sys.settrace(before)
     assert len(steps) < 1500
-
-
-def test_due_fields_are_counted_right_through_changes_and_as_time_goes_back() -> None:
-    rng, timetable = random.Random(1), Timetable()
-    for _ in range(3000):
-        timetable.put(rng.randrange(200), rng.randrange(100))
-        timetable.remove(rng.randrange(400))
-        now_ms = rng.choice([0, rng.randrange(100)])
-        assert timetable.count_due(now_ms) == sum(at <= now_ms for at in timetable.values())
-
-
-def test_counting_due_fields_again_does_not_look_at_them() -> None:
-    looks = []
-
-    class Watched(Timetable):
-        def get(self, *arguments):
-            looks.append(1)
-            return super().get(*arguments)
-
-        def values(self):
-            looks.append(len(self))
-            return super().values()
-
-    timetable = Watched()
-    for field in range(5000):
-        timetable.put(field, field // 10)
-    looks.clear()
-    for now_ms in range(500):
-        timetable.remove(now_ms)
-        assert timetable.count_due(now_ms) == 9 * (now_ms + 1)
-    assert sum(looks) < 2 * 5000

@@ -80,7 +80,7 @@ def node_with(*commands: list[str]) -> FakeNode:
 
 def holds_raw(value: Any) -> bool:
     if isinstance(value, Stream):
-        return has_raw(value.entries.blocks)
+        return has_raw(value.behind(-1))
     return has_raw(value if isinstance(value, dict) else list(value))
 
 
@@ -255,7 +255,8 @@ def test_a_container_gets_raw_texts_unless_a_program_holds_it(
     if not is_held:
         held.clear()
     node.run(*parsed(words))
-    assert holds_raw(node.data.live("k")) is not is_held
+    is_encoded = words[0] == "xadd"  # a stream stores bytes, and decodes them for a program
+    assert holds_raw(node.data.live("k")) is not (is_held or is_encoded)
 
 
 def test_each_command_that_stores_values_in_a_container_is_among_the_additions() -> None:
@@ -289,7 +290,10 @@ def test_a_large_hash_is_decoded_once_until_it_is_replaced(replacement: list[lis
 def test_restored_values_are_raw(setup: str) -> None:
     node = node_with(*SETUPS[setup])
     node.run(*parsed(["restore", "copy", "0", node.run("dump", "k")]))
-    assert holds_raw(node.data.live("copy"))
+    if setup == "stream":
+        assert has_raw(node.run("xrange", "copy", "-", "+"))
+    else:
+        assert holds_raw(node.data.live("copy"))
     assert node.run("dump", "copy") == node.run("dump", "k")
 
 
